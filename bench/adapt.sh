@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What `--recipe adapt` gains on photographs, beside MM-UPT and true labels (docs/results.md).
+# What `--recipe adapt` gains on photographs, beside MM-UPT and true labels (bench/README.md).
 # Repeat the command to resume.
 # Usage: bench/adapt.sh [SET/ROW ...]    (default: all rows of the sets whose data is given)
 # GROCERY: a folder with images/, train.jsonl, train.labels.jsonl, test.jsonl and choices.txt.

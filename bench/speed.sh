@@ -1,5 +1,5 @@
 #!/bin/bash
-# The figures of speed in REPORT.md for this machine, as Markdown. It takes about two hours on two AVX2 cores, which should do nothing else.
+# The figures of speed in README.md for this machine, as Markdown. It takes about two hours on two AVX2 cores, which should do nothing else.
 #
 #     python -m venv V && V/bin/pip install torch torchvision transformers trl pillow
 #     bench/speed.sh V/bin/python [PYTHON_WITH_VLLM]        # bench/engines/install.sh makes the second

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What voters and a review gain: fused labels, the prior, and students (docs/results.md). The rows `review`,
+# What voters and a review gain: fused labels, the prior, and students (bench/README.md). The rows `review`,
 # `safe-labels` and `two-models` write OUT/SET/ROW.csv. Repeat the command to resume. The rows start, voter and seed-N
 # take the suffix -int8; such a student is still tested in f32.
 # Usage: bench/voters.sh [SET/ROW ...]    (default: all rows of the sets whose data is given)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs a test executable on an emulated processor with AVX-512 and VNNI (Bochs), for those who change kernels on a machine without them. Arithmetic is some
-# thousand times slower there: choose small tests. It says nothing of speed. See docs/resume.md.
+# thousand times slower there: choose small tests. It says nothing of speed. See tests/README.md.
 #   apt-get install bochs bochsbios bochs-term vgabios isolinux syslinux-common xorriso busybox-static cpio
 #   tests/avx512.sh target/release/deps/quorum_engine-HASH attention_tests::instruction_sets      # `cargo test --release --workspace --no-run` names it
 # Settings: KERNEL (a Linux image; default: Debian's, downloaded), MINUTES (30).

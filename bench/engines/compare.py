@@ -48,7 +48,7 @@ def lines(path):
 
 
 def untie(to):
-    """The bundled model with an output matrix of its own: on processors vLLM does not renew a tied one (docs/gpu.md)."""
+    """The bundled model with an output matrix of its own: on processors vLLM does not renew a tied one (docs/clusters/servers.md)."""
     shutil.copytree("assets/model", to)
     tensors = load_file("assets/model/model.safetensors")
     save_file(tensors | {"lm_head.weight": tensors["model.embed_tokens.weight"].clone()}, to / "model.safetensors", {"format": "pt"})

@@ -1,4 +1,4 @@
-"""Figures of docs/results.md: what MM-UPT does step by step, on the mixed set and on one that is too hard. From the repository's root, after `xtask miniature`:
+"""Figures of bench/README.md: what MM-UPT does step by step, on the mixed set and on one that is too hard. From the repository's root, after `xtask miniature`:
 
     pip install matplotlib && python bench/miniature/curves.py
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Rewards, gates, views and teachers on the miniature's fill-in questions, three seeds: the table of docs/choosing.md. It goes on where it was.
+# Rewards, gates, views and teachers on the miniature's fill-in questions, three seeds: the table of bench/README.md. It goes on where it was.
 # Needs: cargo build --release --workspace && target/release/xtask miniature. Arguments go to `quorum-bench rewards`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

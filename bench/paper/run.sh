@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The MM-UPT paper's run on this machine's GPUs (docs/gpu.md): installs, checks, downloads, trains, evaluates and writes
-# OUT/table.md.
+# The MM-UPT paper's run on this machine's GPUs (docs/clusters/gpus.md): installs, checks, downloads, trains, evaluates
+# and writes OUT/table.md.
 #
 # usage: bench/paper/run.sh [--small] [--out OUT] [--set KEY=VALUE]...
 #   --small   the same steps on the CPU, with a tiny model and a few questions, from a local hub and with a
@@ -119,7 +119,7 @@ free_port() { python3 -c 'import socket; print(socket.create_server(("127.0.0.1"
 
 # All that differs between the two sizes.
 if [ -z "$small" ]; then
-    # vLLM pins its own PyTorch. The range is the one that docs/gpu.md names.
+    # vLLM pins its own PyTorch. The range is the one that docs/clusters/gpus.md names.
     once vllm-env environment vllm-env 'vllm>=0.32,<0.37'
     vllm="CUDA_VISIBLE_DEVICES=\$(echo $visible | cut -d, -f\$(({n} + 1))) $(printf %q "$out/vllm-env/bin/vllm") serve"
     ranks=${#gpus[@]} servers=${#gpus[@]}

@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 
 /// Steps between checkpoints, each of which is evaluated.
 const EVERY: u64 = 10;
-const COMMANDS: &str = r#"The rows of the table in docs/results.md:
+const COMMANDS: &str = r#"The rows of the table in bench/README.md:
   c="quorum-bench collapse --first-seed 5"
   $c --kinds rate,hard --set rollout.prompts_per_step=32 --set data.test=assets/data/test.parquet --set eval.every=0
   $c --kinds narrow --seeds 6 --set rollout.prompts_per_step=32 --set rollout.anchor_share=0.5 --set eval.samples=1

@@ -24,7 +24,7 @@ mod word_problems;
 use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
-#[command(name = "quorum-bench", about = "Benchmarks of Quorum; every figure of docs/results.md comes from here")]
+#[command(name = "quorum-bench", about = "Benchmarks of Quorum; every figure of bench/README.md comes from here")]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -20,7 +20,7 @@ pub fn refusal(host: &str) -> String {
         "this server has no token, so it accepts only localhost and IP addresses, not {host:?} (another site could \
          read it through your browser). Open http://localhost:PORT/ (from elsewhere after ssh -L PORT:localhost:PORT); \
          a proxy in front must send `Host: localhost`; or listen beyond loopback with TLS and a token \
-         (deploy/security.md)\n"
+         (docs/clusters/security.md)\n"
     )
 }
 

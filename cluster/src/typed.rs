@@ -18,7 +18,7 @@ pub fn words() -> Option<&'static TypedWords> {
     WORDS.get()
 }
 
-/// The message with the user's words in the place of keys.
+/// The message with the user's words in place of keys.
 pub fn reword(message: &str) -> String {
     let mut text = message.to_owned();
     for (key, word) in words().into_iter().flatten() {

@@ -1,4 +1,5 @@
-//! The `coordinator` executable.
+//! The `coordinator` executable, which is also the command `quorum`. It runs one of the commands in `commands/`.
+//! The coordinator's own loop is in `coordinator/server/src/run/actor.rs`.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -14,7 +15,8 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(code) = pages::draw_if_asked() {
+    // Each PDF is rendered by a child process, which is this same executable with a private argument.
+    if let Some(code) = pages::render_if_asked() {
         return code;
     }
     pages::install();

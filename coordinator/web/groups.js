@@ -1,5 +1,5 @@
 'use strict';
-// The group browser: what was asked, answered, voted and paid.
+// The group browser: what was asked, answered, voted and rewarded.
 // What is open and looked for stands in the address, so that it can be handed on.
 {
   const h = Q.h, $ = (id) => document.getElementById(id);
@@ -10,7 +10,7 @@
   };
   const colour = (i) => 'var(--c' + ((i % 6) + 1) + ')';
   const chip = (outcome) => { const [name, why] = OUTCOMES[outcome] || [outcome, '']; return h('span', { class: 'chip ' + outcome, title: why }, name); };
-  // Right or wrong by the label, where the data has one. Nobody is paid by it.
+  // Right or wrong by the label, where the data has one. It plays no part in the rewards.
   const judged = (right) => (right === true ? h('span', { class: 'chip right', title: 'the label' }, 'right') : right === false ? h('span', { class: 'chip wrong', title: 'not the label' }, 'wrong') : null);
   const pool = (g) => g.answered + g.missing;
   const bar = (g) => h('div', { class: 'bar' }, ...g.clusters.map((c, i) => h('i', { style: { width: (100 * c.votes) / pool(g) + '%', background: colour(i) }, title: c.answer + ': ' + c.votes })));

@@ -2,7 +2,7 @@
 'use strict';
 const Page = (() => {
   const $ = (id) => document.getElementById(id);
-  const PATIENCE_MS = 30000, SMALL_PIXELS = 128;
+  const TIMEOUT_MS = 30000, SMALL_PIXELS = 128;
   // The step that is under way.
   let busy = null;
 
@@ -14,10 +14,10 @@ const Page = (() => {
   }
 
   // Returns a function that posts an action, or without one gets the state. `saved` names what a person has decided.
-  const client = (api, saved) => async (action, patience = PATIENCE_MS) => {
+  const client = (api, saved) => async (action, timeout = TIMEOUT_MS) => {
     const headers = { authorization: 'Bearer ' + encodeURIComponent(location.hash.slice(1)), 'content-type': 'application/json' };
     const post = action ? { method: 'POST', body: JSON.stringify(action) } : {};
-    const reply = await fetch(api, { headers, signal: AbortSignal.timeout(patience), ...post }).catch(() => {
+    const reply = await fetch(api, { headers, signal: AbortSignal.timeout(timeout), ...post }).catch(() => {
       throw new Error(`The command does not answer. Earlier ${saved} are saved: repeat the command, and open the address that it prints.`);
     });
     if (!reply.ok) throw new Error(await reply.text());

@@ -1,4 +1,5 @@
-//! Computes a group's advantages from its rewards (METHOD §1): subtracts a baseline and optionally scales the result.
+//! GRPO's advantages, which say how much better each response is than the others of its group. By default, an advantage
+//! is the reward minus the group's mean, divided by the group's standard deviation.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +10,7 @@ pub enum Baseline {
     /// The mean of the group.
     #[default]
     Mean,
-    /// The mean of the others of the group (RLOO).
+    /// The mean of the group's other responses (RLOO).
     LeaveOneOut,
 }
 
@@ -17,8 +18,8 @@ pub enum Baseline {
 #[derive(Debug, Clone, PartialEq)]
 pub struct AdvantageRule {
     pub baseline: Baseline,
-    /// Added to the unbiased (n − 1) standard deviation that advantages are divided by; `None` disables the division
-    /// (Dr. GRPO).
+    /// Advantages are divided by the sample standard deviation plus this number. With `None`, they are not divided at
+    /// all, as in Dr. GRPO.
     pub epsilon: Option<f32>,
 }
 
@@ -28,8 +29,8 @@ impl Default for AdvantageRule {
     }
 }
 
-/// Returns one advantage per reward. They sum to about 0 (INV-6); a unanimous group, or a group of one, gives
-/// exactly 0.
+/// Returns one advantage for each reward. The advantages sum to about 0 (INV-6). If all rewards are equal, each
+/// advantage is exactly 0.
 pub fn advantages(rewards: &[f32], rule: &AdvantageRule) -> Vec<f32> {
     let n = rewards.len();
     if n < 2 || rewards.iter().all(|r| *r == rewards[0]) {
@@ -38,7 +39,8 @@ pub fn advantages(rewards: &[f32], rule: &AdvantageRule) -> Vec<f32> {
     let sum: f64 = rewards.iter().map(|r| f64::from(*r)).sum();
     let mean = sum / n as f64;
     let squares: f64 = rewards.iter().map(|r| (f64::from(*r) - mean).powi(2)).sum();
-    let scale = rule.epsilon.map_or(1.0, |epsilon| 1.0 / ((squares / (n - 1) as f64).sqrt() + f64::from(epsilon)));
+    let deviation = (squares / (n - 1) as f64).sqrt();
+    let scale = rule.epsilon.map_or(1.0, |epsilon| 1.0 / (deviation + f64::from(epsilon)));
     let factor = match rule.baseline {
         Baseline::Mean => scale,
         // r − (sum − r)/(n − 1) = (r − mean)·n/(n − 1).

@@ -64,6 +64,8 @@ pub mod footprint {
     pub const LARGE_SLAB: usize = crate::footprint::LARGE_PARAMS;
     #[deprecated = "renamed to `GPU_LARGE_PARAMS`"]
     pub const GPU_LARGE_SLAB: usize = crate::footprint::GPU_LARGE_PARAMS;
+    #[deprecated = "renamed to `GPU_PIECE`"]
+    pub const GPU_STRETCH: usize = crate::footprint::GPU_PIECE;
 }
 
 pub mod fusion {

@@ -19,7 +19,7 @@ pub const GPU_LARGE_PARAMS: usize = 1 << 30;
 /// Initial capacity of a device's cache per response, in generated tokens; doubled when full.
 pub const GPU_TOKENS: usize = 64;
 /// Number of elements of each rank's gradient range that are on a GPU at once while gradients are summed over ranks.
-pub const GPU_STRETCH: usize = 1 << 22;
+pub const GPU_PIECE: usize = 1 << 22;
 /// Columns per panel, the layout in which the matrix product reads weights. A matrix's last panel is padded with zeros.
 pub const PANEL: usize = 16;
 /// Depth of a block of a matrix product.

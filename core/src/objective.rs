@@ -237,7 +237,7 @@ pub fn lead(teacher: f32, old: f32) -> f64 {
 /// Log-ratios beyond ± this are clamped (and give no gradient): e^20 is already far outside every clip.
 const LOG_RATIO_LIMIT: f64 = 20.0;
 
-/// The clipped objective of one sequence (METHOD §1). Where the ratio is exactly 1, the policy gradient is exactly −A /
+/// The clipped objective of one sequence. Where the ratio is exactly 1, the policy gradient is exactly −A /
 /// normaliser (times 1/length for `Aggregation::Sequence`).
 ///
 /// # Errors

@@ -1,59 +1,60 @@
-//! The order of training: a seeded permutation an epoch, walked continuously over epochs.
-//! A pure function, so a resumed run needs only its step number.
+//! Chooses the rows that each step trains on.
+//!
+//! Each epoch is a seeded shuffle of all rows. The epochs are joined into one endless sequence, from which each step
+//! takes the next rows. The choice depends only on the seed and the step, so a resumed run needs no other state.
 
 use quorum_core::seed::Stream;
 use std::collections::HashSet;
 use std::ops::Range;
 
-/// The permutation of `0..n` of one epoch (counted from 0), as it is drawn.
+/// Returns the shuffle of `0..n` for an epoch, which is counted from 0.
 pub fn order(seed: u64, epoch: u64, n: usize) -> Vec<usize> {
     Stream::named("data order", &[seed, epoch]).permutation(n)
 }
 
-/// Indices (into the usable records) of the prompts of `step`, counted from 0: `per_step` consecutive items of the
-/// endless sequence of epochs. A step may straddle two epochs; every record comes once an epoch. Empty if `n` is 0.
+/// Returns the indices of the `per_step` rows of a step, among `n` usable rows. Steps are counted from 0.
 ///
-/// A prompt that came twice in a step would get the same samples twice, and count twice. Unless `repeats` is set (as in
-/// older runs), such records are moved back within the later epoch, so that no step of up to `n` prompts has a
-/// duplicate. All other positions stay as shuffled.
+/// A step can span the end of one epoch and the start of the next, and could then get a row twice. That row would get
+/// the same responses twice, so its second occurrence is swapped with a later row of the same epoch. Runs that older
+/// releases began set `repeats`, which turns the swaps off. A step of more than `n` rows always has repeats.
 pub fn prompts_of_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     let start = u128::from(step) * per_step as u128;
     prompts_at(seed, start..start + per_step as u128, per_step, n, repeats)
 }
 
-/// The same of several steps, one after the other.
+/// As [`prompts_of_step`], for several consecutive steps.
 pub fn prompts_of_steps(seed: u64, steps: Range<u64>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     let at = |step: u64| u128::from(step) * per_step as u128;
     prompts_at(seed, at(steps.start)..at(steps.end), per_step, n, repeats)
 }
 
-/// The record indices at these positions of the endless sequence.
+/// Returns the rows at these positions of the endless sequence.
 fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
     if n == 0 {
         return Vec::new();
     }
-    let epochs = Epochs { seed, per_step, n, apart: !repeats && per_step <= n };
+    let epochs = Epochs { seed, per_step, n, avoids_repeats: !repeats && per_step <= n };
     let mut current: Option<(u64, Vec<usize>)> = None;
     let mut out = Vec::new();
     for position in positions {
         let epoch = (position / n as u128) as u64;
         let offset = (position % n as u128) as usize;
         if current.as_ref().is_none_or(|(e, _)| *e != epoch) {
-            current = Some((epoch, epochs.epoch(epoch)));
+            current = Some((epoch, epochs.list_rows(epoch)));
         }
         out.extend(current.iter().filter_map(|(_, p)| p.get(offset)));
     }
     out
 }
 
-/// Indices of up to `count` prompts that follow `step` in the order, each once and none of them its own: fewer only
-/// where there are no others.
+/// Returns the next `count` distinct rows after a step that are not in that step itself, or fewer if the data has no
+/// more. They replace the step's dropped groups (`rollout.refill`).
 pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool, count: usize) -> Vec<usize> {
     let mut seen: HashSet<usize> = prompts_of_step(seed, step, per_step, n, repeats).into_iter().collect();
     let needed = if seen.is_empty() { 0 } else { count.min(n - seen.len()) };
     let mut out = Vec::new();
     let mut next = step;
-    // Every record comes once an epoch: the walk ends.
+    // The loop ends, because every row occurs once in each epoch.
     while out.len() < needed {
         next += 1;
         let left = needed - out.len();
@@ -64,63 +65,60 @@ pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repea
     out
 }
 
-/// How the epochs of a run follow each other.
+/// Computes the order of the rows in each epoch.
 struct Epochs {
     seed: u64,
     per_step: usize,
     n: usize,
-    /// Keep the two parts of a step that straddles epochs apart.
-    apart: bool,
+    /// Whether rows are swapped so that no step has one twice.
+    avoids_repeats: bool,
 }
 
 impl Epochs {
-    /// The order of one epoch as it is walked.
-    fn epoch(&self, epoch: u64) -> Vec<usize> {
-        if !self.apart {
+    /// Returns an epoch's rows in their final order. The swaps depend on the end of the previous epoch, which may have
+    /// had swaps too, so this works forwards from an epoch whose end is known.
+    fn list_rows(&self, epoch: u64) -> Vec<usize> {
+        if !self.avoids_repeats {
             return order(self.seed, epoch, self.n);
         }
-        let first = self.settled(epoch);
-        let mut walked = order(self.seed, first, self.n);
+        let first = self.find_epoch_with_known_end(epoch);
+        let mut current = order(self.seed, first, self.n);
         for next in first + 1..=epoch {
-            let tail = self.tail(next);
-            let before: HashSet<usize> = walked.iter().copied().skip(self.n - tail).collect();
-            walked = order(self.seed, next, self.n);
-            if tail > 0 {
-                self.part(&mut walked, &before, self.per_step - tail, self.tail(next + 1));
+            let carried = self.count_carried(next);
+            let in_same_step: HashSet<usize> = current.iter().copied().skip(self.n - carried).collect();
+            current = order(self.seed, next, self.n);
+            if carried > 0 {
+                swap_out_repeats(&mut current, &in_same_step, self.per_step - carried);
             }
         }
-        walked
+        current
     }
 
-    /// How many records at the end of the previous epoch share a step with the start of `epoch`.
-    fn tail(&self, epoch: u64) -> usize {
+    /// Counts the rows at the end of the previous epoch that share a step with the first rows of `epoch`.
+    fn count_carried(&self, epoch: u64) -> usize {
         (u128::from(epoch) * self.n as u128 % self.per_step as u128) as usize
     }
 
-    /// An epoch at or before `epoch` whose end is unchanged by swaps, whatever came before. With at least two steps of
-    /// data, swaps always fit between an epoch's head and tail, so this is the previous epoch. With less, it is the
-    /// last epoch that starts on a step boundary.
-    fn settled(&self, epoch: u64) -> u64 {
+    /// Finds an epoch, no later than `epoch`, whose last rows no swap has changed.
+    fn find_epoch_with_known_end(&self, epoch: u64) -> u64 {
+        // With at least two steps of data, no swap ever reaches the last rows of an epoch.
         if self.n / 2 >= self.per_step {
             return epoch.saturating_sub(1);
         }
-        (0..=epoch).rev().find(|e| self.tail(*e) == 0).unwrap_or(0)
+        // An epoch that begins with a new step has no swaps at all.
+        (0..=epoch).rev().find(|&earlier| self.count_carried(earlier) == 0).unwrap_or(0)
     }
+}
 
-    /// Swaps each of the first `head` records that is in `before` with the next later record that is not.
-    /// The last `tail` positions are used last.
-    fn part(&self, order: &mut [usize], before: &HashSet<usize>, head: usize, tail: usize) {
-        let mut free = head..self.n - tail.min(self.n - head);
-        let mut late = free.end..self.n;
-        for index in 0..head {
-            if !before.contains(&order[index]) {
-                continue;
-            }
-            let mut other = || free.next().or_else(|| late.next());
-            let with = std::iter::from_fn(&mut other).find(|i| !before.contains(&order[*i]));
-            if let Some(with) = with {
-                order.swap(index, with);
-            }
+/// Swaps each of the first `head` rows that is in `unwanted` with the next later row that is not.
+fn swap_out_repeats(rows: &mut [usize], unwanted: &HashSet<usize>, head: usize) {
+    let mut candidates = head..rows.len();
+    for index in 0..head {
+        if !unwanted.contains(&rows[index]) {
+            continue;
+        }
+        if let Some(other) = candidates.find(|&other| !unwanted.contains(&rows[other])) {
+            rows.swap(index, other);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Documents and their pages. Nothing is drawn here: an executable that reads documents installs a [`Renderer`], so
+//! Documents and their pages. Nothing is rendered here: an executable that reads documents installs a [`Renderer`], so
 //! that the learner and the workers need none.
 
 use quorum_core::config::CacheSection;
@@ -9,7 +9,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 const PAGE_MARK: &str = "#page=";
 /// A PDF's header may follow this many other bytes.
 const PDF_PREAMBLE: usize = 1024;
-const NO_RENDERER: &str = "only the command `quorum` can draw its pages; convert it to PNG or JPEG";
+const NO_RENDERER: &str = "only the command `quorum` can render its pages; convert it to PNG or JPEG";
 
 static RENDERER: OnceLock<Renderer> = OnceLock::new();
 static INSPECTOR: OnceLock<Inspector> = OnceLock::new();
@@ -109,7 +109,7 @@ pub fn split_range_name(name: &str) -> Option<(&str, PageSelection)> {
     Some((document, selection))
 }
 
-/// A document, and what to draw of it.
+/// A document, and what to render of it.
 pub struct PageRequest<'a> {
     pub bytes: &'a [u8],
     /// BLAKE3 of the bytes, in hex.
@@ -124,7 +124,7 @@ pub struct PageRequest<'a> {
     pub renders_more: bool,
 }
 
-/// What is known of a document before any page is drawn.
+/// What is known of a document before any page is rendered.
 #[doc(hidden)]
 pub enum Inspection {
     Opened {
@@ -133,7 +133,7 @@ pub enum Inspection {
         selected: Vec<u32>,
         unclear_fields: Vec<UnclearField>,
     },
-    /// None of its pages can be drawn.
+    /// None of its pages can be rendered.
     Refused {
         reason: String,
         /// `None` if it cannot even be opened.
@@ -141,7 +141,7 @@ pub enum Inspection {
     },
 }
 
-/// A field of a PDF form that may be drawn with another text than its value.
+/// A field of a PDF form that may be rendered with another text than its value.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct UnclearField {
@@ -149,19 +149,19 @@ pub struct UnclearField {
     pub name: String,
 }
 
-pub struct DrawnDocument {
+pub struct RenderedDocument {
     /// All of its pages, selected or not.
     pub page_count: u32,
     /// The selected ones. There is at least one.
-    pub pages: Vec<DrawnPage>,
+    pub pages: Vec<RenderedPage>,
     #[doc(hidden)]
     pub unclear_fields: Vec<UnclearField>,
 }
 
-pub struct DrawnPage {
+pub struct RenderedPage {
     /// From 1.
     pub number: u32,
-    /// Or why the page could not be drawn whole.
+    /// Or why the page could not be rendered whole.
     pub image: Result<PageFile, String>,
 }
 
@@ -171,13 +171,13 @@ pub struct PageFile {
     pub path: PathBuf,
     pub size: u64,
     pub dimensions: (u32, u32),
-    /// The name and a digest of each installed font that it was drawn with.
+    /// The name and a digest of each installed font that it was rendered with.
     #[doc(hidden)]
     pub fonts: Vec<String>,
 }
 
 /// Its error says what is wrong with the whole document.
-pub type Renderer = fn(&PageRequest) -> Result<DrawnDocument, String>;
+pub type Renderer = fn(&PageRequest) -> Result<RenderedDocument, String>;
 
 /// Lets this process read documents. Only the first call counts.
 pub fn install_renderer(renderer: Renderer) {
@@ -188,13 +188,13 @@ pub fn install_renderer(renderer: Renderer) {
 #[doc(hidden)]
 pub type Inspector = fn(&PageRequest) -> Result<Inspection, String>;
 
-/// Lets this process open documents without drawing them. Only the first call counts.
+/// Lets this process open documents without rendering them. Only the first call counts.
 #[doc(hidden)]
 pub fn install_inspector(inspector: Inspector) {
     INSPECTOR.get_or_init(|| inspector);
 }
 
-/// Has this process draw pages into the cache of a command's configuration.
+/// Has this process render pages into the cache of a command's configuration.
 #[doc(hidden)]
 pub fn use_cache(cache: &CacheSection) {
     *CACHE.lock().unwrap_or_else(PoisonError::into_inner) = Some(cache.clone());
@@ -206,7 +206,7 @@ pub fn locate_cache() -> Option<PathBuf> {
     CACHE.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default().root()
 }
 
-pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
+pub(crate) fn render(request: &PageRequest) -> Result<RenderedDocument, String> {
     RENDERER.get().ok_or(NO_RENDERER)?(request)
 }
 

@@ -27,7 +27,7 @@ impl ImageBytes {
         Self { bytes: bytes.into(), path, stored: None }
     }
 
-    /// The encoded bytes. No other method reads the disk, unless a page is drawn on demand.
+    /// The encoded bytes. No other method reads the disk, unless a page is rendered on demand.
     ///
     /// # Errors
     /// The image was left on disk and is not there any more as it was.
@@ -44,13 +44,13 @@ impl ImageBytes {
         self.stored.as_ref()?.page.as_deref()
     }
 
-    /// Whether it was drawn from a page of a PDF or TIFF.
+    /// Whether it was rendered from a page of a PDF or TIFF.
     #[doc(hidden)]
     pub fn is_page(&self) -> bool {
         self.page().is_some_and(|page| page.page_count.is_some())
     }
 
-    /// The document that it was drawn from, and its number there.
+    /// The document that it was rendered from, and its number there.
     #[doc(hidden)]
     pub fn locate_page(&self) -> Option<(&Self, u32)> {
         self.page().map(|page| (&page.document, page.number))
@@ -62,19 +62,19 @@ impl ImageBytes {
         self.page().is_some()
     }
 
-    /// Whether it is a page that is drawn only when its pixels or dimensions are asked for.
+    /// Whether it is a page that is rendered only when its pixels or dimensions are asked for.
     #[doc(hidden)]
-    pub fn is_drawn_on_demand(&self) -> bool {
+    pub fn is_rendered_on_demand(&self) -> bool {
         self.page().is_some_and(|page| page.deferred.is_some())
     }
 
-    /// Draws it now with the other pages of its document, if it is drawn on demand.
+    /// Renders it now with the other pages of its document, if it is rendered on demand.
     ///
     /// # Errors
-    /// It cannot be drawn whole.
+    /// It cannot be rendered whole.
     #[doc(hidden)]
-    pub fn ensure_drawn(&self) -> Result<(), DataError> {
-        self.page().and_then(|page| page.draw_on_demand(Demand::AllPages)).transpose().map(drop)
+    pub fn ensure_rendered(&self) -> Result<(), DataError> {
+        self.page().and_then(|page| page.render_on_demand(Demand::AllPages)).transpose().map(drop)
     }
 
     /// What the data names: the document that it is a page of, or else the image itself.
@@ -93,7 +93,7 @@ impl ImageBytes {
     /// # Errors
     /// As [`dimensions`].
     pub fn dimensions(&self, limits: &Limits) -> Result<(u32, u32), DecodeError> {
-        if let Some(file) = self.page().and_then(|page| page.draw_on_demand(Demand::OnePage)) {
+        if let Some(file) = self.page().and_then(|page| page.render_on_demand(Demand::OnePage)) {
             return file.map(|file| file.dimensions).map_err(|error| DecodeError::Unreadable(error.to_string()));
         }
         self.stored.as_ref().map_or_else(|| dimensions(&self.bytes, limits), |stored| Ok(stored.dimensions))

@@ -1,5 +1,18 @@
 //! `data.template`: how a question is shown. Column names in braces and nothing else; the chat template is the model's
 //! business.
+//!
+//! The template can refer to any column except the answer, and `{{` is a literal brace. A line whose columns are all
+//! empty is left out, and so is a line with `{?COLUMN}` that the question already contains.
+//!
+//! `data.template` may also be Jinja, in which `{{ content }}` or `{{ content | trim }}` is the question. What follows
+//! the question then replaces the suffix. Jinja that depends on the row in any other way is refused. Both the template
+//! and the system prompt, `template.system`, may be the name of a `.jinja`, `.txt` or `.md` file. A run stores the
+//! text, so a later change to the file only gets a warning when you resume.
+//!
+//! With the default template, `context`, `passage` and `hint` columns go before the question. Options (`choices`,
+//! `options`, or columns `A`, `B`, …) follow it as `(A) …`, and after Z as `(27) …`, unless it lists them already. Any
+//! other template shows only what it names; `{question}{none}` is the question alone. Images go where the question has
+//! `<image>` or `<image_1>`, and otherwise in front of it.
 
 use quorum_core::answer::options::{letter, lettered};
 use quorum_core::list_text;

@@ -6,7 +6,7 @@
 # QUORUM_SETTINGS='model.path=/data/model;data.train=/data/train.parquet'.
 # vLLM samples on this machine's GPUs, in place of the workers, with the line below. QUORUM_ENGINE_MODEL is what it
 # loads first, the run's model; QUORUM_ENGINE_ARGS are further arguments, e.g. '--tensor-parallel-size 2' for two GPUs,
-# and what docs/gpu.md asks for.
+# and what deploy/README.md asks for.
 #   docker compose -f deploy/compose/compose.yaml --profile vllm up coordinator learner engine worker-vllm prometheus
 name: quorum
 

@@ -17,7 +17,7 @@ tests:
             exp_annotations:
               summary: "No optimiser step for 59m 0s"
               description: "Steps remain, and none has finished for half an hour."
-              runbook: deploy/runbook.md#learnerstalled
+              runbook: docs/clusters/runbook.md#learnerstalled
   - name: LearnerStalled is silent
     interval: 1m
     input_series:
@@ -56,7 +56,7 @@ tests:
             exp_annotations:
               summary: "The coordinator has lost 1 of the learner's ranks"
               description: "The run is paused until the learner returns or is replaced. It waits at least for the learner's --reconnect-seconds."
-              runbook: deploy/runbook.md#learnerlost
+              runbook: docs/clusters/runbook.md#learnerlost
   - name: LearnerLost is silent
     interval: 5s
     input_series:
@@ -90,7 +90,7 @@ tests:
             exp_annotations:
               summary: "The coordinator's page is gone and steps remain"
               description: "It was there within the last hour. Workers and learner wait for it for --reconnect-seconds, then end."
-              runbook: deploy/runbook.md#coordinatordown
+              runbook: docs/clusters/runbook.md#coordinatordown
   - name: CoordinatorDown is silent
     interval: 5s
     input_series:
@@ -133,7 +133,7 @@ tests:
             exp_annotations:
               summary: "Prometheus cannot scrape head:7071"
               description: "The run has steps left, and the panels and alerts that need this target have no data."
-              runbook: deploy/runbook.md#scrapetargetdown
+              runbook: docs/clusters/runbook.md#scrapetargetdown
           - exp_labels:
               severity: warning
               job: several
@@ -142,7 +142,7 @@ tests:
             exp_annotations:
               summary: "Prometheus cannot scrape gpu1:7072"
               description: "The run has steps left, and the panels and alerts that need this target have no data."
-              runbook: deploy/runbook.md#scrapetargetdown
+              runbook: docs/clusters/runbook.md#scrapetargetdown
   - name: ScrapeTargetDown is silent
     interval: 5s
     input_series:
@@ -185,7 +185,7 @@ tests:
             exp_annotations:
               summary: "Prompts wait and no rollout worker is ready"
               description: "The run is paused until a worker joins. It fails after cluster.join_seconds, or a lost worker's --reconnect-seconds if that is longer."
-              runbook: deploy/runbook.md#noreadyworkers
+              runbook: docs/clusters/runbook.md#noreadyworkers
   - name: NoReadyWorkers is silent
     interval: 1m
     input_series:
@@ -214,7 +214,7 @@ tests:
             exp_annotations:
               summary: "The newest checkpoint is too old, or there is none after 100 steps"
               description: "A crash now would replay many steps from the ledger; nothing is lost, but it takes as long as they took."
-              runbook: deploy/runbook.md#checkpointtooold
+              runbook: docs/clusters/runbook.md#checkpointtooold
   - name: CheckpointTooOld is silent
     interval: 1m
     input_series:
@@ -266,7 +266,7 @@ tests:
             exp_annotations:
               summary: "1 % of the trained samples are 7.9 or more steps old"
               description: "Samples are as old as rollout.max_lag says. They are too far off-policy: 1 or 2 is enough to keep all processes busy."
-              runbook: deploy/runbook.md#stalenessatlimit
+              runbook: docs/clusters/runbook.md#stalenessatlimit
   - name: StalenessAtLimit is silent
     interval: 1m
     input_series:
@@ -309,7 +309,7 @@ tests:
             exp_annotations:
               summary: "Groups agree to 99%: the votes may have collapsed"
               description: "Nearly every group gives one answer. With held-out accuracy rising this is success; with accuracy flat or falling it is collapse."
-              runbook: deploy/runbook.md#majoritycollapse
+              runbook: docs/clusters/runbook.md#majoritycollapse
   - name: MajorityCollapse is silent
     interval: 1m
     input_series:
@@ -358,7 +358,7 @@ tests:
             exp_annotations:
               summary: "95% of the groups teach nothing"
               description: "All samples of a group have the same reward, so its advantages are 0."
-              runbook: deploy/runbook.md#rewardzerovariancehigh
+              runbook: docs/clusters/runbook.md#rewardzerovariancehigh
   - name: RewardZeroVarianceHigh is silent
     interval: 1m
     input_series:
@@ -383,7 +383,7 @@ tests:
             exp_annotations:
               summary: "The policy is 0.80 nats per token away from the reference"
               description: "The policy drifts far from where it began."
-              runbook: deploy/runbook.md#kltoohigh
+              runbook: docs/clusters/runbook.md#kltoohigh
   - name: KLTooHigh is silent
     interval: 1m
     input_series:
@@ -408,7 +408,7 @@ tests:
             exp_annotations:
               summary: "Gradient batches were skipped: not finite"
               description: "A loss or a gradient held NaN or infinity; the batch changed nothing."
-              runbook: deploy/runbook.md#nonfinite
+              runbook: docs/clusters/runbook.md#nonfinite
   - name: NonFinite is silent
     interval: 1m
     input_series:
@@ -433,7 +433,7 @@ tests:
             exp_annotations:
               summary: "The run collapses or cannot learn"
               description: "The verdict was collapsing or failing for sentinel.patience steps, one after the other."
-              runbook: deploy/runbook.md#sentineltripped
+              runbook: docs/clusters/runbook.md#sentineltripped
   - name: SentinelTripped is silent
     interval: 1m
     input_series:
@@ -460,7 +460,7 @@ tests:
             exp_annotations:
               summary: "The policy has lost 40% of the start model's clear answers"
               description: "The model has probably become worse."
-              runbook: deploy/runbook.md#modeldrifted
+              runbook: docs/clusters/runbook.md#modeldrifted
   - name: ModelDrifted is silent
     interval: 1m
     input_series:
@@ -489,7 +489,7 @@ tests:
             exp_annotations:
               summary: "80% of the completions have no answer that can be read"
               description: "Missing answers never vote and are never rewarded, so most of the sampling is wasted."
-              runbook: deploy/runbook.md#unparsedanswershigh
+              runbook: docs/clusters/runbook.md#unparsedanswershigh
   - name: UnparsedAnswersHigh is silent
     interval: 1m
     input_series:
@@ -518,7 +518,7 @@ tests:
             exp_annotations:
               summary: "75% of the completions are truncated"
               description: "They reach rollout.max_new_tokens before their end; most have no answer then."
-              runbook: deploy/runbook.md#responsescutoff
+              runbook: docs/clusters/runbook.md#responsescutoff
   - name: ResponsesCutOff is silent
     interval: 1m
     input_series:
@@ -549,7 +549,7 @@ tests:
             exp_annotations:
               summary: "75% of the groups are dropped"
               description: "Too few answers, a tie, or less agreement than vote.band_low: the group is sampled but gives no training signal."
-              runbook: deploy/runbook.md#groupsdropped
+              runbook: docs/clusters/runbook.md#groupsdropped
   - name: GroupsDropped is silent
     interval: 1m
     input_series:
@@ -581,7 +581,7 @@ tests:
             exp_annotations:
               summary: "Rollout and learner log-probs differ by 184.00 nats"
               description: "More than learner.max_mismatch_nats: samples are trained on that the policy would not have drawn so. The learner's log names the worker."
-              runbook: deploy/runbook.md#rolloutmismatch
+              runbook: docs/clusters/runbook.md#rolloutmismatch
   - name: RolloutMismatch is silent
     interval: 1m
     input_series:
@@ -609,7 +609,7 @@ tests:
             exp_annotations:
               summary: "The sampler is 0.016 nats per token from the learner's policy"
               description: "Above 0.015 nats per token, importance weights are no longer a small correction."
-              runbook: deploy/runbook.md#rolloutoffpolicy
+              runbook: docs/clusters/runbook.md#rolloutoffpolicy
   - name: RolloutOffPolicy is silent
     interval: 1m
     input_series:
@@ -634,7 +634,7 @@ tests:
             exp_annotations:
               summary: "The number of ready workers changed 30 times in half an hour"
               description: "Workers come and go; each loss costs the leases it held."
-              runbook: deploy/runbook.md#workerflapping
+              runbook: docs/clusters/runbook.md#workerflapping
   - name: WorkerFlapping is silent
     interval: 1m
     input_series:
@@ -660,7 +660,7 @@ tests:
             exp_annotations:
               summary: "2 calls a second are refused (unauthenticated)"
               description: "Calls are refused before a handler runs."
-              runbook: deploy/runbook.md#rpcrejectedspike
+              runbook: docs/clusters/runbook.md#rpcrejectedspike
   - name: RpcRejectedSpike is silent
     interval: 1m
     input_series:
@@ -691,7 +691,7 @@ tests:
             exp_annotations:
               summary: "A version takes 2m 29s until the last worker holds it"
               description: "Every step waits for this in synchronous mode."
-              runbook: deploy/runbook.md#weightsyncslow
+              runbook: docs/clusters/runbook.md#weightsyncslow
   - name: WeightSyncSlow is silent
     interval: 1m
     input_series:

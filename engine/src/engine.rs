@@ -63,7 +63,7 @@ impl Engine {
     }
 
     /// [`Engine::loader`] for another device, or for several that hold a part of the model each.
-    /// A new backend changes the arithmetic, not the interface: see `docs/gpu.md` for what differs.
+    /// A new backend changes the arithmetic, not the interface: see `docs/clusters/gpus.md` for what differs.
     ///
     /// # Errors
     /// As for [`Engine::new`], or a device that this executable or this machine does not have, or a number of them that

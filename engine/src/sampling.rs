@@ -82,12 +82,12 @@ fn argmax(z: &[f32]) -> usize {
 }
 
 /// Weights that a draw passes over at once.
-const STRETCH: usize = 64;
+const CHUNK: usize = 64;
 
 simd! {
-    /// The sum of each stretch of weights, in fixed lanes.
-    fn sum_stretches(w: &[f32], sums: &mut [f64]) {
-        for (w, sum) in w.chunks(STRETCH).zip(sums) {
+    /// The sum of each chunk of weights, in fixed lanes.
+    fn sum_chunks(w: &[f32], sums: &mut [f64]) {
+        for (w, sum) in w.chunks(CHUNK).zip(sums) {
             let (whole, rest) = w.as_chunks::<8>();
             let lanes = whole.iter().fold([0f64; 8], |lanes, c| std::array::from_fn(|l| lanes[l] + f64::from(c[l])));
             *sum = lanes.into_iter().chain(rest.iter().map(|&x| f64::from(x))).sum();
@@ -97,12 +97,12 @@ simd! {
 
 /// The index where the running sum of weights passes u · Σ; never one of weight zero.
 fn inverse_cdf(w: &[f32], u: f64, sums: &mut Vec<f64>) -> usize {
-    sums.resize(w.len().div_ceil(STRETCH), 0.0);
-    sum_stretches(w, sums);
+    sums.resize(w.len().div_ceil(CHUNK), 0.0);
+    sum_chunks(w, sums);
     let goal = u * sums.iter().sum::<f64>();
-    let (stretch, before) = passing(sums.iter().copied(), 0.0, goal);
-    let inside = w[stretch * STRETCH..].iter().take(STRETCH).map(|&x| f64::from(x));
-    stretch * STRETCH + passing(inside, before, goal).0
+    let (chunk, before) = passing(sums.iter().copied(), 0.0, goal);
+    let inside = w[chunk * CHUNK..].iter().take(CHUNK).map(|&x| f64::from(x));
+    chunk * CHUNK + passing(inside, before, goal).0
 }
 
 /// The weight with which a sum that begins at `sum` passes `goal`, or the last above zero; and the sum before it.
@@ -223,13 +223,13 @@ mod tests {
         assert_eq!(inverse_cdf(&w, 1.0 - 1e-16), 3);
     }
 
-    /// Multiples of 1/16, so that every order of summing them is exact; with ties, zeros, and whole stretches of zeros.
+    /// Multiples of 1/16, so that every order of summing them is exact; with ties, zeros, and whole chunks of zeros.
     fn coarse(n: usize) -> Vec<f32> {
-        (0..n).map(|i| if i / STRETCH % 3 == 1 { 0.0 } else { ((i * 7919 + 5) % 23) as f32 / 16.0 }).collect()
+        (0..n).map(|i| if i / CHUNK % 3 == 1 { 0.0 } else { ((i * 7919 + 5) % 23) as f32 / 16.0 }).collect()
     }
 
     #[test]
-    fn a_draw_by_stretches_is_that_of_the_running_sum() {
+    fn a_draw_by_chunks_is_that_of_the_running_sum() {
         for w in [1, 63, 64, 65, 128, 1000].map(coarse) {
             let running: Vec<f32> = (1..=w.len()).map(|n| w[..n].iter().sum()).collect();
             for u in (0..4096).map(|i| f64::from(i) / 4096.0) {

@@ -94,7 +94,7 @@ impl Shards {
     const LEAST: usize = 8;
     /// Weights that stay in the last cache, and the most rows whose keys and values do beside them.
     const CACHED: usize = 1 << 21;
-    const MOST: usize = 24;
+    const MAX_ROWS: usize = 24;
 
     /// For a model of this hidden width whose matrices have `weights` elements.
     pub fn new(rows: usize, threads: usize, hidden: usize, weights: usize) -> Self {
@@ -102,7 +102,7 @@ impl Shards {
         let abreast =
             if hidden < Self::WIDE { threads } else { threads / threads.div_ceil((rows / Self::LEAST).max(1)) };
         let inner = threads / abreast;
-        let turns = if weights <= Self::CACHED { rows.div_ceil(abreast * Self::MOST) } else { 1 };
+        let turns = if weights <= Self::CACHED { rows.div_ceil(abreast * Self::MAX_ROWS) } else { 1 };
         Self { rows: rows.div_ceil(abreast * turns.max(1)).max(1), inner }
     }
 }

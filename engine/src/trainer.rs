@@ -222,8 +222,8 @@ impl Trainer {
         result
     }
 
-    /// The step on the stretch this trainer owns: clips `gradient` (of that stretch; zeroed) by the norm of the whole,
-    /// and moves the same stretch of `weights`. A norm that is not finite changes nothing (`finite: false`).
+    /// The step on the shard this trainer owns: clips `gradient` (of that shard; zeroed) by the norm of the whole,
+    /// and moves the same shard of `weights`. A norm that is not finite changes nothing (`finite: false`).
     ///
     /// # Errors
     /// A buffer has the wrong length, or the learning rate is negative or not finite.
@@ -263,7 +263,7 @@ impl Trainer {
         self.owned.clone()
     }
 
-    /// Moments of the owned stretch and step count, for a checkpoint.
+    /// Moments of the owned shard and step count, for a checkpoint.
     pub fn state(&self) -> OptimState<'_> {
         OptimState { m: &self.m, v: &self.v, t: self.t }
     }
@@ -311,7 +311,7 @@ fn fold(lanes: &mut [Buffer], used: usize, threads: usize) {
     let Some((first, rest)) = lanes.split_first_mut() else { return };
     for lane in rest.iter_mut().take(used.saturating_sub(1)) {
         share_slices(threads, [first, lane], |[first, lane]| {
-            // In stretches that are still in the cache when they are zeroed.
+            // In chunks that are still in the cache when they are zeroed.
             for (first, lane) in first.chunks_mut(1 << 12).zip(lane.chunks_mut(1 << 12)) {
                 add_assign(first, lane);
                 lane.fill(0.0);

@@ -1,4 +1,5 @@
-//! The forward and backward pass over one gradient batch.
+//! The forward and backward pass over one gradient batch, which is the part of a step's data that one optimiser step
+//! learns from. Each rank computes its own share of the *packs*, each of which is a prompt with its responses.
 
 use crate::batch::{Packs, Part};
 use crate::error::LearnerError;
@@ -13,6 +14,9 @@ use std::time::Instant;
 impl Learner<'_> {
     /// Accumulates the gradient of this rank's packs of one gradient batch, and returns the losses of all ranks.
     /// If any rank met a value that is not finite, all ranks drop their gradient and return `None`.
+    ///
+    /// `old` and `reference` have the log-probs under the weights before this step and under the reference policy, by
+    /// pack, response and token.
     ///
     /// # Errors
     /// The engine or the objective fails on any rank, or the learner was asked to stop.
@@ -40,7 +44,7 @@ impl Learner<'_> {
                 tracing::error!(step = self.step + 1, place = location, "gradient batch skipped: not finite");
                 Ok(None)
             }
-            // Not returned yet, because the other ranks must hear of it.
+            // The error is not returned yet, because the other ranks must be told of it first.
             Err(error) => Err(error),
         };
         self.timer.add("forward_backward", start);

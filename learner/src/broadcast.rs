@@ -1,5 +1,8 @@
-//! New weights to the workers of the learner's fabric, over NCCL: a group a version, of those that wait for it. It runs
-//! beside the loop; whatever becomes of it, the coordinator has the version and serves it as a stream of chunks.
+//! Broadcasts new weights over NCCL to the workers whose GPUs share a network with the learner's (`--fabric`).
+//!
+//! Each version has its own *round*, with a new communicator for the workers that are waiting at that moment. The round
+//! runs in the background while training continues. It is only a shortcut: the coordinator has every version too, so a
+//! worker that misses a round, or whose round fails, downloads the weights over gRPC.
 
 use quorum_cluster::member::Session;
 use quorum_core::config::Precision;
@@ -13,70 +16,68 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Deadline of a call to the coordinator.
-const SHORT: Duration = Duration::from_secs(10);
+/// The timeout of a call to the coordinator.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The learner's side of all rounds.
+/// The learner's side of the broadcasts.
 pub struct Broadcaster {
     fabric: String,
     device: usize,
-    /// Made, and not used yet.
-    id: Option<Vec<u8>>,
-    under_way: Option<JoinHandle<()>>,
+    /// The NCCL id for the next round, if one has been made and not used yet.
+    unused_id: Option<Vec<u8>>,
+    current_round: Option<JoinHandle<()>>,
     stop: CancellationToken,
 }
 
 impl Broadcaster {
-    /// Over `fabric` from CUDA device number `device`.
+    /// Creates a broadcaster that sends over `fabric` from the CUDA device with the number `device`.
     pub fn new(fabric: String, device: usize) -> Self {
-        Self { fabric, device, id: None, under_way: None, stop: CancellationToken::new() }
+        Self { fabric, device, unused_id: None, current_round: None, stop: CancellationToken::new() }
     }
 
-    /// Begins a round for the published `version`, if workers wait for one.
-    /// Needs a Tokio runtime; returns once the coordinator has answered, and the weights travel in the background.
+    /// Starts a round for a published `version`, if any workers are waiting for one. It returns once the coordinator
+    /// has answered, and the weights are then sent by a task on the current Tokio runtime.
     pub async fn begin(&mut self, session: &Session, weights: &Arc<Vec<f32>>, version: u64) {
-        if self.under_way.as_ref().is_some_and(|task| !task.is_finished()) {
-            tracing::info!(version, "the broadcast before is still under way: the stream of chunks serves");
+        if self.current_round.as_ref().is_some_and(|task| !task.is_finished()) {
+            tracing::info!(version, "the previous broadcast is still running, so workers download this version");
             return;
         }
-        match self.ask(session, version).await {
-            Ok(round) if round.members.is_empty() => {}
-            Ok(round) => {
-                self.id = None;
-                let interrupt = self.interrupt();
-                let device = self.device;
-                let fabric = self.fabric.clone();
-                let session = session.clone();
-                let weights = weights.clone();
-                self.under_way = Some(tokio::spawn(async move {
-                    let precision = session.config.train.precision;
-                    let sent =
-                        tokio::task::spawn_blocking(move || send(&round, device, &weights, precision, interrupt));
-                    let failure = match sent.await {
-                        Ok(Ok(())) => String::new(),
-                        Ok(Err(error)) => error.to_string(),
-                        Err(error) => error.to_string(),
-                    };
-                    if !failure.is_empty() {
-                        tracing::warn!(
-                            version,
-                            fabric,
-                            failure,
-                            "a weight broadcast failed: the stream of chunks serves"
-                        );
-                    }
-                    report_round(&session, fabric, version, failure).await;
-                }));
+        let round = match self.request_round(session, version).await {
+            Ok(round) if round.members.is_empty() => return,
+            Ok(round) => round,
+            Err(reason) => {
+                tracing::warn!(version, reason, "no weight broadcast, so workers download this version");
+                return;
             }
-            Err(reason) => tracing::warn!(version, reason, "no weight broadcast: the stream of chunks serves"),
-        }
+        };
+
+        self.unused_id = None;
+        let interrupt = self.make_interrupt();
+        let device = self.device;
+        let fabric = self.fabric.clone();
+        let session = session.clone();
+        let weights = weights.clone();
+        self.current_round = Some(tokio::spawn(async move {
+            let precision = session.config.train.precision;
+            let sent = tokio::task::spawn_blocking(move || send(&round, device, &weights, precision, interrupt));
+            let failure = match sent.await {
+                Ok(Ok(())) => String::new(),
+                Ok(Err(error)) => error.to_string(),
+                Err(error) => error.to_string(),
+            };
+            if !failure.is_empty() {
+                tracing::warn!(version, fabric, failure, "a weight broadcast failed, so workers download this version");
+            }
+            report_round(&session, fabric, version, failure).await;
+        }));
     }
 
-    async fn ask(&mut self, session: &Session, version: u64) -> Result<v1::BroadcastReply, String> {
-        let id = match self.id.clone() {
+    /// Asks the coordinator to start a round with the workers that are waiting for this version.
+    async fn request_round(&mut self, session: &Session, version: u64) -> Result<v1::BroadcastReply, String> {
+        let id = match self.unused_id.clone() {
             Some(id) => id,
             // NCCL opens a socket for each id, so an id that no worker used is reused in the next round.
-            None => self.id.insert(new_id().map_err(|e| e.to_string())?).clone(),
+            None => self.unused_id.insert(new_id().map_err(|e| e.to_string())?).clone(),
         };
         let request = v1::BroadcastRequest {
             caller: Some(session.caller("")),
@@ -87,13 +88,14 @@ impl Broadcaster {
             outcome: None,
         };
         let link = &session.link;
-        let reply = link.call("BroadcastWeights", SHORT, link.cluster().broadcast_weights(request)).await;
+        let reply = link.call("BroadcastWeights", CALL_TIMEOUT, link.cluster().broadcast_weights(request)).await;
         reply.map_err(|e| e.to_string())
     }
 
-    fn interrupt(&self) -> Interrupt {
+    /// Returns a check that ends a round's waits when the learner exits.
+    fn make_interrupt(&self) -> Interrupt {
         let stop = self.stop.clone();
-        Arc::new(move || stop.is_cancelled().then(|| "the learner leaves".to_owned()))
+        Arc::new(move || stop.is_cancelled().then(|| "the learner is exiting".to_owned()))
     }
 }
 
@@ -103,7 +105,7 @@ impl Drop for Broadcaster {
     }
 }
 
-/// One round; returns when all bytes have gone out. Blocks.
+/// Forms the round's communicator and broadcasts the weights. It blocks until all bytes have been sent.
 fn send(
     round: &v1::BroadcastReply,
     device: usize,
@@ -122,12 +124,12 @@ fn send(
     }
     let timeout = Timeout { deadline: Duration::from_secs_f64(round.seconds.clamp(0.0, 1e6)), interrupt };
     let mut group = Communicator::form(&round.collective_id, 0, round.members.len(), device, timeout)?;
-    // Parts are whole weights: their size is a multiple of that of every precision.
-    let mut give = |offset: u64, len: usize| {
+    // The broadcast asks for the bytes piece by piece. No piece ends in the middle of a weight, in any precision.
+    let mut encode_piece = |offset: u64, len: usize| {
         let from = usize::try_from(offset).unwrap_or(usize::MAX) / size;
         policy_to_le(weights.get(from..from.saturating_add(len / size)).unwrap_or_default(), precision)
     };
-    broadcast(&mut group, start, total, Way::Send(&mut give))?;
+    broadcast(&mut group, start, total, Way::Send(&mut encode_piece))?;
     group.close(start)?;
     metric::WEIGHT_SYNC_BYTES.with(["nccl"]).increment(total);
     let version = round.version;
@@ -145,7 +147,7 @@ async fn report_round(session: &Session, fabric: String, version: u64, failure: 
         ..Default::default()
     };
     let link = &session.link;
-    if let Err(error) = link.call("BroadcastWeights", SHORT, link.cluster().broadcast_weights(request)).await {
-        tracing::debug!(%error, "the end of a broadcast is not told");
+    if let Err(error) = link.call("BroadcastWeights", CALL_TIMEOUT, link.cluster().broadcast_weights(request)).await {
+        tracing::debug!(%error, "the result of a broadcast could not be reported");
     }
 }

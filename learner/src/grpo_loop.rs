@@ -1,9 +1,10 @@
 //! The training loop: receive a batch, update the weights, publish them and commit the step.
-//! Each stage is a method of [`Learner`].
+//! Each stage is a method of [`Learner`]. The advantages are computed in `batch/sequences.rs`, the GRPO loss in
+//! `core/src/objective.rs`, and the sum of the ranks' gradients in `zero.rs`.
 //!
 //! A *batch* holds one group of sampled responses for each prompt of a step. A *pack* is one encoded prompt with the
 //! responses that share its forward pass. The packs are split into *parts*, or gradient batches, and the optimiser
-//! takes one step for each part.
+//! takes one step for each part, as it would for a minibatch.
 
 use crate::batch::Batch;
 use crate::error::LearnerError;
@@ -11,7 +12,8 @@ use crate::learner::Learner;
 use crate::metrics::StepRecord;
 
 /// Trains until the coordinator has no more steps. Every rank runs this loop; only rank 0 publishes and commits.
-/// After a crash, committed steps are replayed through the same code and must produce bit-identical weights.
+/// After a crash, committed steps are replayed through the same code, which on CPUs gives bitwise identical
+/// weights.
 ///
 /// # Errors
 /// Any failure that prevents a step from being committed. An uncommitted step leaves no trace (INV-10).
@@ -49,6 +51,7 @@ fn train(learner: &mut Learner, batch: &Batch) -> Result<StepRecord, LearnerErro
             record.skip_non_finite();
             continue;
         };
+        // This also sums the gradient over the ranks.
         let stats = learner.optimizer_step(part, learning_rate)?;
         record.add(&losses, &stats);
     }

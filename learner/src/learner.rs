@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 /// Deadline of a commit.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Publishing and committing are retried for as long as the coordinator answers heartbeats.
-/// Its disk may be full, and it is the coordinator that decides when that has lasted too long.
+/// They may fail because the coordinator's disk is full, and the coordinator decides how long to wait for space.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Everything a learner holds between steps.
@@ -49,7 +49,7 @@ pub struct Learner<'g> {
     pub(crate) policy: PolicyDist,
     /// Digest of the current weights, in the form in which they are published.
     pub(crate) digest: String,
-    /// The epoch of the coordinator that got the last weights.
+    /// Identifies the coordinator process to which the last weights were published. It changes if that restarts.
     pub(crate) published_in: Option<u64>,
     pub(crate) step: u64,
     pub(crate) run_dir: PathBuf,
@@ -86,7 +86,8 @@ impl Learner<'_> {
         let start = Instant::now();
         self.connection.holds(self.step);
         let digest = self.digest.clone();
-        // If the coordinator restarts meanwhile, the new one may lack a teacher that the old one got.
+        // A teacher's weights are sent before the policy's. If the coordinator restarts in between, both are sent
+        // again.
         loop {
             let epoch = self.connection.session.epoch();
             let (backend, cx) = self.backend_and_context();
@@ -206,7 +207,7 @@ impl Learner<'_> {
     pub fn advance(&mut self, batch: &Batch) -> Result<(), LearnerError> {
         self.update_teachers()?;
         self.step += 1;
-        self.seal()?;
+        self.prepare_to_publish()?;
 
         self.group.same("weights after a step", &self.digest)?;
         if batch.is_replay() && batch.expected_digest != self.digest {
@@ -233,11 +234,11 @@ impl Learner<'_> {
     }
 
     /// Prepares the current weights for publishing, and records their digest.
-    pub(crate) fn seal(&mut self) -> Result<(), LearnerError> {
+    pub(crate) fn prepare_to_publish(&mut self) -> Result<(), LearnerError> {
         let start = Instant::now();
         let digest = self.retry_if_disk_full(WEIGHTS, weight_size(self.parts.precision), |learner| {
             let (backend, cx) = learner.backend_and_context();
-            backend.seal(cx)
+            backend.prepare_to_publish(cx)
         })?;
         let previous_digest = std::mem::replace(&mut self.digest, digest.clone());
         self.connection.session.hold(Some(v1::HeldWeights { version: self.step, digest, previous_digest }));
@@ -245,7 +246,7 @@ impl Learner<'_> {
         Ok(())
     }
 
-    /// Commits the step: from here on it is part of the run. Rank 0 does it for all.
+    /// Commits the step, which makes it a permanent part of the run. Rank 0 does so for all ranks.
     ///
     /// # Errors
     /// The coordinator is gone or refuses the step.
@@ -288,7 +289,8 @@ impl Learner<'_> {
     /// Gives a restarted coordinator what it lacks of the step, and commits again.
     fn commit_after_restart(&mut self, request: &mut v1::CommitRequest) -> Result<(), LearnerError> {
         let checkpoint = self.run_dir.join("checkpoints").join(&request.checkpoint);
-        // Several ranks write a checkpoint together, and the others have gone on by now.
+        // Several ranks write a checkpoint together, and the others have moved on by now, so only a single rank can
+        // write it again.
         if !request.checkpoint.is_empty()
             && !checkpoint.is_dir()
             && self.group.share().world == 1
@@ -317,8 +319,8 @@ impl Learner<'_> {
         self.connection.cause(error)
     }
 
-    /// Workers with this instruction set must match the learner's log-probs bit for bit.
-    /// Empty if none must, for example because older weights sampled the batch.
+    /// Returns the instruction set with which a worker's log-probs must equal the learner's bit for bit. It is empty if
+    /// they may always differ, for example because older weights sampled the batch.
     fn exact_instruction_set(&self) -> &str {
         if self.config.sampled_by(self.step) == self.step { &self.instruction_set } else { "" }
     }

@@ -1,4 +1,4 @@
-//! The learner: receives batches, maximises the objective, publishes policy versions, commits steps.
+//! The learner. It receives each step's groups from the coordinator, trains on them, and publishes the new weights.
 //! Start reading at `grpo_loop`.
 
 // The print macros panic on a closed pipe, and the learner must outlive whoever reads its output.

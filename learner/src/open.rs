@@ -101,7 +101,7 @@ impl<'g> Learner<'g> {
     fn restore(&mut self, candidates: &[v1::CheckpointRef]) -> Result<(), LearnerError> {
         let (backend, cx) = self.backend_and_context();
         self.step = backend.load(cx, candidates)?;
-        self.seal()
+        self.prepare_to_publish()
     }
 }
 

@@ -1,5 +1,5 @@
 //! Sends policy versions and commits to the coordinator.
-//! A version travels as a stream of chunks, each with its digest, which the coordinator passes on to workers (INV-8).
+//! A version travels as a stream of chunks, each with its digest, and the coordinator passes it on to the workers.
 
 use crate::error::LearnerError;
 use crate::learner::{COMMIT_TIMEOUT, RETRY_TIMEOUT};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const MAX_CHUNK_BYTES: usize = 1 << 20;
-/// Deadline of one whole upload. Retries are bounded separately, by the caller's timeout.
+/// The timeout of one attempt at an upload. The caller's timeout limits how long failed attempts are repeated.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Whose weights are published.
@@ -77,6 +77,7 @@ pub async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<()
     let link = &session.link;
     let reply = session
         .retry("Commit", RETRY_TIMEOUT, || async {
+            // If the coordinator has restarted since the last attempt, it accepts only its new epoch.
             let caller = request.caller.clone().map(|caller| v1::Caller { epoch: session.epoch(), ..caller });
             let request = v1::CommitRequest { caller, ..request.clone() };
             link.call("Commit", COMMIT_TIMEOUT, link.learner().commit(request)).await
@@ -85,6 +86,7 @@ pub async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<()
     if reply.accepted {
         return Ok(());
     }
+    // Messages count steps from 1, which makes a step's number that of the version that it produced.
     Err(LearnerError::NotAccepted { what: format!("the commit of step {}", request.version), reason: reply.reason })
 }
 

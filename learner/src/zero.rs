@@ -1,5 +1,9 @@
 //! The sharded optimiser step (ZeRO stages 1 and 2). Each rank owns a shard of the flat parameters: it sums that
 //! shard's gradient, holds its moments and updates its weights, then gathers the other shards from their owners.
+//!
+//! The gradient is accumulated in a fixed number of buffers, called *lanes*, which are spread over the ranks. The
+//! `Fast` reduction lets the library add them in any order. The `Fixed` reduction adds them in the order of the lanes,
+//! so its result is bitwise the same for any number of ranks.
 
 use crate::collective::{Collective, CollectiveError, shares};
 use crate::share::Share;
@@ -11,7 +15,7 @@ use std::time::{Duration, Instant};
 /// The fixed-order reduction sends a shard in pieces of this many elements, which bounds its receive buffers.
 const PIECE: usize = 1 << 18;
 
-/// Why a step of the group failed.
+/// Why an optimiser step over several ranks failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
     #[error(transparent)]
@@ -27,10 +31,10 @@ pub struct Zero {
     reduction: Reduction,
     /// The shard of each rank.
     ranges: Vec<Range<usize>>,
-    /// Gradient of this rank's shard, summed over all lanes.
-    /// Empty with a single rank, which uses the trainer's own buffer.
+    /// The gradient of this rank's shard, summed over all lanes.
+    /// It is empty with a single rank, which uses the trainer's own buffer.
     gradient: Vec<f32>,
-    /// Time spent with the other ranks since it was last taken.
+    /// The time spent communicating with the other ranks since the last call of [`Self::take_spent`].
     spent: Duration,
 }
 

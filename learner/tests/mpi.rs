@@ -121,7 +121,7 @@ fn sums(mpi: &mut Mpi) {
         }
     }
     messages(mpi, 1000 + rank);
-    // More than travels in one call of the library, in uneven stretches.
+    // More than travels in one call of the library, in uneven shards.
     let total = 9_000_001;
     let ranges = quorum_learner::collective::shares(total, world);
     let params: Vec<f32> = (0..total).map(|i| (i % 1000 + rank) as f32).collect();

@@ -1,4 +1,15 @@
 //! A model directory in Hugging Face's layout: opened, loaded, saved. The arithmetic is the engine's.
+//!
+//! - `config.json`: As published, or as saved by transformers 4.45 to 5.27.
+//! - `model.safetensors`, or shards with an index: f32, f16 or bf16. Extra tensors, such as a value head or Qwen3.5's
+//!   `mtp.*`, are reported and neither read nor exported.
+//! - `tokenizer.json`: Byte-level or SentencePiece-style BPE. `vocab.json` and `merges.txt` alone are not enough.
+//! - A chat template: In `chat_template.jinja`, `chat_template.json` or the tokenizer or processor configuration.
+//! - `generation_config.json`: Its `eos_token_id` ends a response, as does the EOS token of `tokenizer_config.json`.
+//!   Its other settings, such as `suppress_tokens`, are ignored.
+//! - `processor_config.json` or `preprocessor_config.json`: Required for vision models. The former takes precedence.
+//!
+//! If a model declares tied embeddings but stores two different matrices, both are trained and the export is untied.
 
 mod pruned;
 mod settings;

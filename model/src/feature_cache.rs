@@ -4,6 +4,9 @@
 //! An entry is a file named by its key: a checksum of key and values, then the values as little-endian f32. Nothing is
 //! synced or renamed, as a torn entry fails its checksum. Writers take turns by a lock on the file `size`, which holds
 //! the bytes in use.
+//!
+//! Entries are named by a hash of the tower's weights, the processor settings, the pixels and the backend. An entry of
+//! SmolVLM-256M takes 150 KB, and the least recently used are dropped. Every augmentation is a new image.
 
 use quorum_core::config::CacheSection;
 use std::fs::{self, DirBuilder, File, TryLockError};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorum_core::shell;
 
 /// Names listed of a directory at most; a model has some dozens of files.
-const MOST: usize = 10_000;
+const MAX_ENTRIES: usize = 10_000;
 
 const OPEN_CLIP: &str = "it is an open_clip checkpoint, and those are not read; give a CLIP or SigLIP in the layout of \
                          transformers, such as google/siglip-base-patch16-224";
@@ -18,7 +18,7 @@ fn is_of_open_clip(name: &str) -> bool {
 
 /// Names in a directory, sorted; none where it cannot be read.
 pub(crate) fn names(dir: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().take(MOST);
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_ENTRIES);
     let mut names: Vec<String> = entries.map(|e| e.file_name().to_string_lossy().into_owned()).collect();
     names.sort_unstable();
     names

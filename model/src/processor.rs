@@ -1,5 +1,19 @@
 //! Text and images → model input: chat template, tokenizer, image patches, image-token expansion and positions
 //! together.
+//!
+//! Quorum never samples the *control tokens* that would break a conversation: the delimiters of turns and images,
+//! padding and the like. If a question or a label spells one, such as `<|im_end|>`, it stays plain text, unlike in
+//! transformers. The exceptions are `<image>` in a question, and a stop token at the end of a response in your data.
+//! Other special tokens, such as tags, boxes and thoughts, are sampled and kept in the response. A run warns you if its
+//! first responses would often have had a control token. On a GPU or a server, it looks only at the beginning of the
+//! responses to one question.
+//!
+//! The result differs from that of transformers in these ways.
+//!
+//! - Resizing matches the PIL processors: Pillow 12 for Qwen and Pillow 13 for SmolVLM and InternVL3. The two versions
+//!   round differently on tall images, and torchvision and JPEG decoders differ by a few grey levels.
+//! - Templates cannot call `strftime_now`, because a prompt must not depend on the date.
+//! - The padding token's embedding receives a gradient if it appears in the text.
 
 mod bounds;
 mod contrastive;

@@ -1,4 +1,10 @@
 //! The last layer of a projector, into which the projector's adapter is merged.
+//!
+//! With LoRA, `train.lora.projector_rank` also trains the projector, in every vision family and on both backends. The
+//! adapter turns the projector's output x into x + sBAx, where s is `train.lora.projector_alpha` over the rank, so the
+//! vision cache still serves. An export merges it exactly into the projector's last linear layer. A PEFT adapter holds
+//! that merged layer as one of its `modules_to_save`, which vLLM and SGLang do not load; give them the merged export.
+//! For the same reason, a server cannot sample a run's trained versions.
 
 use crate::config::ModelConfig;
 use crate::error::ModelError;

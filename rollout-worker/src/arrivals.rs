@@ -53,7 +53,7 @@ impl Arrivals {
         };
         let ended = changes.wait_for(|arrival| !matches!(arrival, Arrival::Coming(coming, _) if *coming == version));
         if tokio::time::timeout_at(deadline, ended).await.is_err() {
-            tracing::warn!(version, "the broadcast does not end: the stream of chunks serves");
+            tracing::warn!(version, "the broadcast has not ended, so this version is downloaded");
         }
     }
 }

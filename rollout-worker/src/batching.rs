@@ -1,6 +1,10 @@
 //! The engine thread's loop. With continuous batching, a lease is answered when its last response ends, and new jobs
 //! join the running batch. With partial rollouts, jobs with newer weights join too, and the whole batch continues with
 //! those weights.
+//!
+//! Batches are static with the native GPU engine, on the CPU when responses are limited to 64 tokens, and for the
+//! rewards `judge` and `self_certainty`. When new weights arrive in a partial rollout, the CPU engine keeps its old KV
+//! cache, whereas vLLM recomputes it.
 
 use crate::engine_actor::{Batching, Job, Task};
 use crate::generator::{Generated, Generator, Prepared, concat_answers};

@@ -86,7 +86,7 @@ async fn rounds(member: Member, state: Arc<watch::Sender<Arrival>>, cache: Relay
                     version,
                     fabric = member.fabric,
                     reason,
-                    "a weight broadcast failed: the stream of chunks serves"
+                    "a weight broadcast failed, so this version is downloaded"
                 );
                 state.send_replace(Arrival::Nothing);
             }

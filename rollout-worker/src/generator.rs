@@ -1,5 +1,6 @@
-//! From leased prompts to groups: decode images → augment → encode → one engine batch → answers → vote.
-//! Synchronous and without I/O.
+//! Turns leased prompts into groups of responses. It decodes each prompt's images, makes the *augmentations* (views)
+//! that the lease asks for, and samples all prompts in one batch. It then extracts the answers and counts each group's
+//! vote. The functions here block, and never call the coordinator.
 
 use crate::blocked::BlockedTokens;
 use crate::contrastive::Captions;
@@ -76,7 +77,7 @@ pub(crate) fn concat_answers(answers: impl IntoIterator<Item = Answer>) -> Answe
 fn newer_spans(grant: &v1::LeaseGrant, first_version: u64, later: Vec<Span>) -> Result<Vec<Span>, SampleError> {
     let all = [Span { start: 0, version: first_version }].into_iter().chain(later);
     let newer: Vec<Span> = all.filter(|span| span.version > grant.version).collect();
-    // Such weights exist only after the step is trained, so another worker's group was already accepted.
+    // A version beyond the lease's step exists only once that step is trained, so this group is no longer needed.
     if newer.iter().any(|span| span.version > grant.step) {
         return Err(EngineError::Cancelled.into());
     }
@@ -101,21 +102,24 @@ impl Prepared {
 /// A prompt under one augmentation, and the samples to draw from it.
 pub(crate) struct AugmentedPrompt {
     pub prompt: EncodedPrompt,
-    /// Retained only for samplers that encode images themselves.
+    /// The images are kept only for inference servers, which preprocess them by themselves.
     images: Vec<RgbImage>,
-    /// Sample indices.
+    /// The indices of the responses that see this augmentation.
     samples: Vec<u32>,
 }
 
-/// Sampler, model and settings of one run.
+/// Samples groups with one run's model and settings.
 pub struct Generator {
     pub(crate) sampler: Sampler,
     pub(crate) checkpoint: Arc<Checkpoint>,
     pub(crate) config: Arc<RunConfig>,
+    /// The tokens that are never sampled.
     pub(crate) forbidden: Vec<u32>,
+    /// The tokens that end a response.
     pub(crate) stop: Vec<u32>,
     /// Cached caption embeddings of a contrastive model.
     pub(crate) captions: Mutex<Captions>,
+    /// Counts how often the model would have chosen a forbidden token.
     pub(crate) blocked: Arc<BlockedTokens>,
 }
 
@@ -141,8 +145,8 @@ impl Generator {
         }
     }
 
-    /// Returns one answer per lease, in order.
-    /// A prompt that breaks the batch is found by running the prompts one by one.
+    /// Returns one outcome for each lease, in the same order. If the batch fails, its prompts are sampled one by one,
+    /// so that only the prompt at fault fails.
     pub fn answer(
         &self,
         weights: &Arc<PolicyVersion>,
@@ -300,6 +304,7 @@ impl Generator {
         PolicyDist { temperature, forbidden: self.forbidden.clone(), stop: self.stop.clone() }
     }
 
+    /// Decodes a lease's images, and encodes its prompt once for each augmentation.
     pub(crate) fn prepare(&self, work: &LeasedPrompt) -> Result<Prepared, PromptError> {
         let grant = &work.grant;
         let kind = wire::task_kind(grant.purpose)?;
@@ -333,8 +338,8 @@ impl Generator {
         Ok(Prepared { kind, scene, sampling, augmentations })
     }
 
-    /// Builds a group: completions in sample order, and their vote.
-    /// The coordinator adds rewards. `first_version` is the version before the first span.
+    /// Decodes the sampled responses, and counts their vote. The coordinator adds the rewards later. `first_version` is
+    /// the version of the weights with which the responses began.
     pub(crate) fn build_group(
         &self,
         grant: &v1::LeaseGrant,
@@ -344,7 +349,7 @@ impl Generator {
     ) -> Result<Group, PromptError> {
         self.count_blocked_tokens(&samples);
         let mut keys = grant.samples.clone();
-        // Match the order of the requests.
+        // The samples come in the order of the requests, which is by augmentation.
         keys.sort_by_key(|key| key.view);
 
         let mut completions = Vec::with_capacity(samples.len());

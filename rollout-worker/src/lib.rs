@@ -1,5 +1,7 @@
-//! The rollout worker: lease → generate → vote → submit, following the policy's versions.
-//! It does no training and has no ledger.
+//! The rollout worker. It leases prompts from the coordinator, samples a group of responses to each, counts their vote
+//! and submits the group. It keeps no state that the run needs, so it can stop at any time.
+//!
+//! Start reading at `worker`, and continue with `serving` and `generator`.
 
 // The print macros panic if the write fails, and a process must survive a closed stdout or stderr.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

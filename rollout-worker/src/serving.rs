@@ -1,4 +1,8 @@
-//! A session's main loop: each engine repeats lease → weights → images → generate → submit.
+//! The worker's main loop during one session with the coordinator.
+//!
+//! A worker has one *engine* for each of its devices or inference servers. Whenever engines are idle, the loop leases
+//! prompts for them and starts a *round* on each (`round.rs`). A round fetches the weights and the images, samples the
+//! responses and submits them.
 
 mod ahead;
 mod round;
@@ -30,7 +34,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Long-poll time for a lease, and the extra time that the call may take.
+/// A request for leases waits this long for prompts, and the call may take `GRACE` longer.
 const POLL: Duration = Duration::from_secs(15);
 const GRACE: Duration = Duration::from_secs(10);
 
@@ -38,21 +42,24 @@ const GRACE: Duration = Duration::from_secs(10);
 pub(crate) struct Serving {
     session: Session,
     reconnect_timeout: Duration,
-    /// Engines that are idle at the same time split a set of leases. None waits for another.
+    /// Engines that are idle at the same time share one request for leases, but no engine waits for another.
     engines: Vec<EngineHandle>,
     servers: Vec<Arc<Served>>,
-    /// Whether the servers were put to sleep and no lease has arrived since.
+    /// Whether the servers have given their GPU memory to the learner, and no lease has arrived since.
     asleep: AtomicBool,
     heartbeat: Heartbeat,
+    /// The figures that the heartbeats report.
     pub vitals: Arc<Vitals>,
     weights: Mutex<WeightStore>,
     images: Images,
-    /// How long the last static batch took, and the fetching of the one after it.
+    /// How long sampling and fetching last took. A distant worker uses this to lease its next batch in time.
     pace: std::sync::Mutex<Option<ahead::Pace>>,
+    /// The submissions that are being sent in the background.
     submissions: std::sync::Mutex<JoinSet<()>>,
 }
 
 impl Serving {
+    /// Starts the heartbeats, and then loads the model into the engines.
     pub async fn start(
         session: Session,
         options: &Options,
@@ -79,8 +86,9 @@ impl Serving {
         })
     }
 
+    /// Samples until the session ends, and then tells the coordinator if the worker is leaving.
     pub async fn serve_until_end(&self, stop: &Stop) -> Result<SessionEnd, WorkerError> {
-        // The next lease's version is fetched on demand, so the worker is ready until then.
+        // The worker counts as ready without any weights, because it fetches them only when a lease names a version.
         set_ready(true);
         let ended = {
             let pulse = self.heartbeat.watch();
@@ -110,8 +118,8 @@ impl Serving {
         ended
     }
 
-    /// Leases work for idle engines until the run completes or a drain is requested, then waits for pending batches and
-    /// submissions.
+    /// Leases prompts for idle engines until the run is complete or the worker is asked to stop. It then waits for the
+    /// running rounds and their submissions.
     async fn run_rounds(&self, stop: &Stop) -> Result<SessionEnd, WorkerError> {
         let mut idle: BTreeSet<usize> = (0..self.engines.len()).collect();
         let closing = stop.drain.child_token();
@@ -174,7 +182,7 @@ impl Serving {
         end.unwrap_or(Ok(SessionEnd::Drained))
     }
 
-    /// Has the heartbeats say whether a server is still starting, which can take longer than many leases.
+    /// Keeps the heartbeats informed of whether a server is still starting, which can take longer than a lease lasts.
     async fn report_starting_servers(&self) -> Infallible {
         if self.servers.is_empty() {
             return std::future::pending().await;
@@ -191,7 +199,7 @@ impl Serving {
         while pending.join_next().await.is_some() {}
     }
 
-    /// Gives the GPUs to the learner.
+    /// Makes the servers release their GPU memory, so that a learner on the same GPUs can train.
     async fn put_servers_to_sleep(&self) -> Result<(), WorkerError> {
         let start = Instant::now();
         try_join_all(self.servers.iter().map(|server| server.sleep()))
@@ -202,13 +210,13 @@ impl Serving {
         Ok(())
     }
 
-    /// Prompts that an idle engine takes.
+    /// Returns the number of prompts that an idle engine takes.
     fn prompts_per_engine(&self) -> u32 {
         self.session.config.cluster.prompts_per_lease
     }
 
-    /// Leases up to `capacity` prompts. A top-up does not wait, and is limited to the given version unless `partial` is
-    /// set.
+    /// Leases up to `capacity` prompts. An engine that is still sampling gives its version of the weights as `top_up`.
+    /// The call then returns at once, and only with prompts for that version, unless `partial` is set.
     async fn lease(&self, capacity: u32, top_up: Option<u64>, partial: bool) -> Result<v1::LeaseReply, ClientError> {
         let session = &self.session;
         let asleep = self.asleep.load(Ordering::Relaxed);
@@ -221,8 +229,8 @@ impl Serving {
         session.retry("Lease", self.reconnect_timeout, attempt).await
     }
 
-    /// Returns the weights for a lease; `None` if the coordinator no longer has them.
-    /// Teacher leases are never mixed with others.
+    /// Returns the weights that a lease needs, or `None` if the coordinator no longer has them. A batch never mixes the
+    /// teacher's leases with the policy's, so these weights serve the whole batch.
     async fn fetch_weights(&self, lease: &v1::LeaseGrant) -> Result<Option<Arc<PolicyVersion>>, WorkerError> {
         let version = lease.version;
         let key = WeightsKey::for_lease(lease, &self.session.config);
@@ -243,7 +251,7 @@ impl Serving {
     }
 }
 
-/// Maps the final heartbeat state to the session's outcome.
+/// Says how the session ends, given the reason why its heartbeats ended.
 fn to_session_end(pulse: Pulse) -> Result<SessionEnd, WorkerError> {
     match pulse {
         Pulse::Beating => Ok(SessionEnd::Rejoin("the heartbeats stopped".into())),

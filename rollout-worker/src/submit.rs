@@ -1,4 +1,5 @@
-//! Submits groups and failures, retrying until the coordinator replies or the leases expire. Submission is idempotent.
+//! Sends finished groups to the coordinator, and reports the prompts that could not be answered. A call is repeated
+//! until the coordinator replies or the leases expire, which is safe because the coordinator ignores duplicates.
 
 use prost::Message;
 use quorum_cluster::member::{ClientError, Session};
@@ -7,10 +8,11 @@ use quorum_proto::v1::{SubmitBatchRequest, SubmitOutcome, SubmitReply, SubmitReq
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Maximum bytes of submissions per call. Above this, the overhead of another call is negligible.
+/// Submissions share a call up to this many bytes. At this size, the overhead of another call is negligible.
 const MAX_CALL_BYTES: usize = 1 << 18;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum retry time. An expired lease is still worth one try, because no other worker may have answered it.
+/// A submission is retried for at least this long. Even an expired lease is worth a try, because its prompt may still
+/// be unanswered.
 const MIN_RETRY_TIME: Duration = Duration::from_secs(2);
 
 /// Delivers `submissions` before `deadline` and logs each outcome. Failures never end the worker.
@@ -74,7 +76,7 @@ fn log_outcome(submission: &SubmitRequest, reply: &SubmitReply) {
             tracing::warn!(
                 lease,
                 reason,
-                "the coordinator refused a group; do worker and coordinator have the same version?"
+                "the coordinator refused a group; do the worker and the coordinator run the same release of Quorum?"
             );
         }
     }

@@ -1,5 +1,6 @@
-//! The worker's outer loop: joins and serves sessions until the run ends, the coordinator is lost, or a drain is
-//! requested.
+//! The worker's outer loop. A *session* lasts from joining the coordinator until that membership ends, for example
+//! because the coordinator has restarted. The worker then joins again, until the run is over, the coordinator stays
+//! away for too long, or the user stops the worker.
 
 use crate::engines::{EngineSource, ModelEngines};
 use crate::error::WorkerError;
@@ -13,21 +14,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Pause before rejoining after being fenced, and after stale leases.
+/// A short pause before the worker tries something again, such as joining.
 pub(crate) const PAUSE: Duration = Duration::from_millis(300);
-/// With `--stay`, the pause before looking for the next run.
+/// With `--stay`, the worker waits this long before it looks for the next run.
 const NEXT_RUN_PAUSE: Duration = Duration::from_secs(30);
-/// Pause after a voter's run before joining the next, so that its coordinator can exit.
+/// Each local voter has a run of its own. The worker waits this long between two, so that the first can shut down.
 const NEXT_VOTER_PAUSE: Duration = Duration::from_secs(1);
-/// Failed transfers tolerated, with nothing sampled in between, before the worker exits.
+/// The worker exits if more downloads than this fail without any sampling in between.
 const MAX_FAILED_TRANSFERS: u32 = 3;
 
-/// Tokens for stopping the worker.
+/// The two ways to stop a worker.
 #[derive(Debug, Clone, Default)]
 pub struct Stop {
-    /// Finish and submit what is leased, then leave (SIGTERM).
+    /// The worker finishes and submits its leases, and then leaves. SIGTERM asks for this.
     pub drain: CancellationToken,
-    /// Give leases back at once and leave (a second signal).
+    /// The worker gives its leases back and leaves at once. A second signal asks for this.
     pub release: CancellationToken,
 }
 
@@ -44,7 +45,7 @@ pub(crate) enum SessionEnd {
 /// Serves until the run ends or `stop` is triggered.
 ///
 /// # Errors
-/// One line that names the coordinator, the model or the engine.
+/// The coordinator is lost or refuses the worker, or the model or the engine fails.
 pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
     let metrics_address = metrics::start(&options.member.page()).await?;
     metrics::register_worker(&options.caller_id());
@@ -54,7 +55,8 @@ pub async fn run(options: Options, stop: Stop) -> Result<(), WorkerError> {
     end
 }
 
-/// Like [`run`], with a custom engine source. `metrics_address` is announced at Join; empty = none.
+/// As [`run`], with other engines than the model's. The worker tells the coordinator its `metrics_address`, which is
+/// empty if it serves no metrics.
 ///
 /// # Errors
 /// As [`run`].
@@ -82,6 +84,7 @@ pub async fn run_on(
         let end = match session {
             Ok(session) => {
                 record_join(&session, &mut join, &options);
+                // From now on, a coordinator that does not answer is in an outage, which has a timeout of its own.
                 join.patience = options.member.reconnect_timeout();
                 let ended = async {
                     relay.serve(&session)?;
@@ -143,7 +146,8 @@ fn join_options(options: &Options, metrics_address: String, relay: &Relay) -> Jo
     }
 }
 
-/// Pins later joins to this run and configuration, unless it is a voter's run, which another run follows.
+/// Makes sure that the worker rejoins only this run, with this configuration. A voter's run is the exception, because
+/// the worker must join the run that follows it.
 fn record_join(session: &Session, join: &mut JoinOptions, options: &Options) {
     tracing::info!(run = session.reply.run_id, epoch = session.reply.epoch, coordinator = session.link.url(), "joined");
     if session.reply.followed {
@@ -177,7 +181,7 @@ async fn serve_session(
 
     match ended {
         Err(WorkerError::Client(error)) if error.is_fenced() => Ok(SessionEnd::Rejoin(error.to_string())),
-        // A transfer times out long before the coordinator is considered lost. The next join shows whether it is.
+        // A download times out long before the coordinator is considered lost. Joining again shows whether it is lost.
         Err(WorkerError::Client(error)) if is_cut_off_transfer(&error) && *failed_transfers < MAX_FAILED_TRANSFERS => {
             *failed_transfers += 1;
             tracing::warn!("{error}");

@@ -126,7 +126,7 @@ impl History {
                 "INV-3: step {step} has a group of version {version}"
             );
             let rewarded = completions.iter().zip(rewards).any(|(c, reward)| c.text == NO_ANSWER && *reward > 0.0);
-            ensure!(!rewarded, "INV-9: slot {prompt_index} of step {step} pays a missing answer");
+            ensure!(!rewarded, "INV-9: slot {prompt_index} of step {step} rewards a missing answer");
         }
         for item in Batch::read(head, items.to_vec(), config)?.items {
             let sum: f32 = item.sequences.iter().map(|s| s.advantage).sum();

@@ -1,5 +1,5 @@
 //! `simulate`: whole runs on a simulated network, disk and clock, with seeded faults and history checks. See
-//! docs/resume.md for which parts are real.
+//! tests/README.md for which parts are real.
 
 mod arithmetic;
 mod disk;

@@ -91,7 +91,7 @@ def test_the_example_notebook_runs(checkout):
     import nbclient
     import nbformat
 
-    notebook = nbformat.read(checkout / "docs/example.ipynb", as_version=4)
+    notebook = nbformat.read(checkout / "docs/labelling/example.ipynb", as_version=4)
     nbclient.execute(notebook, cwd=".", timeout=3600)
     assert len(pd.read_csv("labels.csv")) == len(list(Path("sorted").glob("*/*"))) == 12
     assert Path("trained/model.safetensors").is_file()

@@ -22,15 +22,15 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make the bundled data set from the four MNIST files (docs/data.md says how to get them).
+    /// Make the bundled data set from the four MNIST files (assets/README.md says how to get them).
     BundleData(bundle::BundleArgs),
-    /// Make the data sets of docs/results.md from the bundled images.
+    /// Make the data sets of bench/README.md from the bundled images.
     Miniature(bundle::miniature::MiniatureArgs),
     /// Parse every TOML file under assets/ and configs/ as a run configuration.
     CheckConfigs(configs::ConfigsArgs),
-    /// Write docs/configuration.md from the comments of the configuration; with --check compare.
+    /// Write docs/reference/configuration.md from the comments of the configuration; with --check compare.
     ConfigDocs(reference::ReferenceArgs),
-    /// Compare dashboards, alerts, runbook and docs/metrics.md with the metrics that there are.
+    /// Compare dashboards, alerts, runbook and docs/reference/metrics.md with the metrics that there are.
     CheckMetrics(metrics::MetricsArgs),
     /// Try mutants of cargo-mutants, all in one build.
     Mutants(mutants::MutantsArgs),

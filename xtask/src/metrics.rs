@@ -1,5 +1,5 @@
-//! `check-metrics`: dashboards, alerts, their runbook and the table of docs/metrics.md name the metrics that there are,
-//! and all of them.
+//! `check-metrics`: dashboards, alerts, their runbook and the table of docs/reference/metrics.md name the metrics that
+//! there are, and all of them.
 
 use anyhow::{Context, Result, bail};
 use quorum_core::metric::{ALL, Declared, Kind};
@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 const DASHBOARDS: &str = "deploy/grafana/dashboards";
 const ALERTS: &str = "deploy/prometheus/alerts.yml";
 const ALERT_TESTS: &str = "deploy/prometheus/alerts_test.yml";
-const RUNBOOK: &str = "deploy/runbook.md";
-const TABLE: &str = "docs/metrics.md";
+const RUNBOOK: &str = "docs/clusters/runbook.md";
+const TABLE: &str = "docs/reference/metrics.md";
 
 /// Metrics that need no panel, and why.
 const ON_NO_DASHBOARD: &[(&str, &str)] = &[
@@ -33,7 +33,7 @@ pub struct MetricsArgs {
     /// Root of the repository.
     #[arg(long, default_value = ".")]
     root: PathBuf,
-    /// Write docs/metrics.md instead of reporting that it is out of date.
+    /// Write docs/reference/metrics.md instead of reporting that it is out of date.
     #[arg(long)]
     write: bool,
 }
@@ -172,7 +172,7 @@ fn check_alerts(root: &Path) -> Result<Vec<String>> {
     Ok(faults)
 }
 
-/// The text of docs/metrics.md.
+/// The text of docs/reference/metrics.md.
 fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
     let mut text = String::from(
         "# Metrics\n\n<!-- Generated from core/src/metric.rs by `cargo run --release -p xtask -- check-metrics \
@@ -180,7 +180,7 @@ fn table(used: &BTreeMap<String, BTreeSet<String>>) -> String {
          and workers and the learner at their `--metrics` address. The coordinator's `/metrics/all` has \
          the metrics of all of them, and its `/sd` lists them for HTTP service discovery; use one of the two. \
          Dashboards are in `deploy/grafana`, and alerts in `deploy/prometheus`, with a \
-         [runbook](../deploy/runbook.md).\n\n| name | type | labels | unit | meaning | dashboards \
+         [runbook](../clusters/runbook.md).\n\n| name | type | labels | unit | meaning | dashboards \
          |\n|---|---|---|---|---|---|\n",
     );
     for m in ALL {

@@ -1,9 +1,9 @@
-//! `config-docs`: docs/configuration.md, made from the comments of the configuration.
+//! `config-docs`: docs/reference/configuration.md, made from the comments of the configuration.
 
 use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
 
-const FILE: &str = "docs/configuration.md";
+const FILE: &str = "docs/reference/configuration.md";
 
 #[derive(clap::Args)]
 pub struct ReferenceArgs {
@@ -43,7 +43,7 @@ mod tests {
     fn a_document_of_another_time_is_noticed() {
         let dir = tempfile::tempdir().unwrap();
         let args = |check| ReferenceArgs { root: dir.path().to_path_buf(), check };
-        std::fs::create_dir(dir.path().join("docs")).unwrap();
+        std::fs::create_dir_all(dir.path().join("docs/reference")).unwrap();
         run(&args(false)).unwrap();
         run(&args(true)).unwrap();
         std::fs::write(dir.path().join(FILE), "old").unwrap();

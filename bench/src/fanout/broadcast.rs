@@ -171,7 +171,7 @@ async fn damaged_bytes_are_refused_and_fetched() {
     let params = scene.publish(0, 2).await;
     assert_eq!(scene.take(&mut a, 0, &params).await, nccl());
     assert_eq!(scene.take(&mut b, 0, &params).await, ("grpc", String::new()));
-    // The fabric rests: the stream of chunks serves.
+    // Broadcasts are paused, so the workers download the weights.
     let params = scene.publish(1, 2).await;
     assert_eq!(scene.take(&mut a, 1, &params).await, ("grpc", String::new()));
 }

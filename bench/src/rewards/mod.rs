@@ -25,7 +25,7 @@ pub struct RewardsArgs {
     /// Set on every variant, before its own settings.
     #[arg(long = "set")]
     sets: Vec<String>,
-    /// Answers of the training questions, to judge what was paid; no run reads them.
+    /// Answers of the training questions, to judge what was rewarded; no run reads them.
     #[arg(long, default_value = LABELS)]
     labels: PathBuf,
     /// Recipe of another model and data.
@@ -76,7 +76,8 @@ struct RewardsLine {
     variant: String,
     seed: u64,
     /// Shares of groups, and how often the rewarded answer was right.
-    paid: Value,
+    #[serde(rename = "paid")]
+    rewarded: Value,
     #[serde(flatten)]
     gained: Gained,
     /// Step at which the sentinel would have tripped, and its rule.
@@ -90,8 +91,8 @@ impl RewardsLine {
             greedy: self.gained.greedy.gain,
             mean: self.gained.mean.gain,
             vote: self.gained.vote.gain,
-            teaching: self.paid["teaching"].as_f64(),
-            right: self.paid["teaching_right"].as_f64(),
+            teaching: self.rewarded["teaching"].as_f64(),
+            right: self.rewarded["teaching_right"].as_f64(),
             tripped: self.trip.is_some(),
             seconds: self.gained.seconds.as_f64(),
         }
@@ -110,8 +111,7 @@ pub fn run(args: &RewardsArgs) -> anyhow::Result<()> {
             finish(&dir, seed, &[&args.sets[..], &variant.sets].concat(), args.config.as_deref(), args.workers)?;
             let rewarded = reward_summary(&dir, &args.labels)?;
             let gained = Gained::read(&dir, seed)?;
-            let line =
-                RewardsLine { variant: variant.name.clone(), seed, paid: rewarded, gained, trip: trip_of(&dir)? };
+            let line = RewardsLine { variant: variant.name.clone(), seed, rewarded, gained, trip: trip_of(&dir)? };
             println!("{}", serde_json::to_string(&line)?);
             lines.push(line);
         }

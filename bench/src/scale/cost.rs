@@ -1,4 +1,4 @@
-//! The cost model: seconds of a step from tokens, FLOPs and bytes. Closed formulas, no simulation; `deploy/scaling.md`
+//! The cost model: seconds of a step from tokens, FLOPs and bytes. Closed formulas, no simulation; `bench/README.md`
 //! explains each.
 
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! From 1 to 10,000 workers: the cost model of `deploy/scaling.md` beside a simulation around the coordinator's real
+//! From 1 to 10,000 workers: the cost model of `bench/README.md` beside a simulation around the coordinator's real
 //! state machine. Every input can be set; the defaults are the measurements given in that document.
 
 mod cost;

@@ -155,7 +155,7 @@ fn print(line: &ScaleRunsLine) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The formulas of `deploy/scaling.md`, solved for what a prompt and a sampled token cost worker and learner.
+/// The formulas of `bench/README.md`, solved for what a prompt and a sampled token cost worker and learner.
 fn rates(runs: [(Shape, &Measured); 2], weight_bytes: f64) -> anyhow::Result<Rates> {
     let tokens = runs.map(|(shape, m)| f64::from(shape.samples) * m.response_tokens);
     // Seconds of a prompt = fixed + tokens / rate.

@@ -65,7 +65,7 @@ impl Card {
         } else if self.capability < OLDEST_CAPABILITY {
             format!("has compute capability {:.1}, and PyTorch and vLLM need {OLDEST_CAPABILITY}", self.capability)
         } else if self.total == 0 {
-            "does not report its memory; place the processes yourself, as docs/gpu.md shows".to_owned()
+            "does not report its memory; place the processes yourself, as docs/clusters/servers.md shows".to_owned()
         } else if self.is_in_use() {
             let free = self.free as f64 / GIB;
             let total = self.total as f64 / GIB;

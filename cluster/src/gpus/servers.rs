@@ -27,7 +27,7 @@ pub fn find_vllm() -> Option<PathBuf> {
 /// vLLM is not installed.
 pub fn require_vllm() -> Result<(), String> {
     let missing = "vLLM, which samples on GPUs, is not installed; in Quorum's source directory, run: \
-                   pip install '.[gpu]' (docs/gpu.md)";
+                   pip install '.[gpu]' (docs/clusters/gpus.md)";
     find_vllm().map(drop).ok_or_else(|| missing.to_owned())
 }
 

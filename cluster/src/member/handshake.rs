@@ -38,7 +38,7 @@ const CAUSES: [(&[&str], &str); 7] = [
     ),
 ];
 
-/// Returns the cause of a connection error that no retry will mend.
+/// Returns the cause of a connection error that no retry will fix.
 pub(super) fn explain_failed_handshake(error: &str) -> Option<&'static str> {
     let matching = CAUSES.into_iter().find(|(marks, _)| marks.iter().any(|mark| error.contains(mark)));
     matching.map(|(_, cause)| cause)

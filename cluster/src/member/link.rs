@@ -42,7 +42,7 @@ pub struct LinkOptions {
     /// PEM file of this process's certificate; requires `tls_key`.
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
-    /// Takes the place of the token and the certificates.
+    /// Replaces the token and the certificates.
     #[doc(hidden)]
     pub secret: Option<Secret>,
     /// File with the secret, which overrides `secret`.
@@ -69,7 +69,7 @@ impl LinkOptions {
         };
         secret.ca_sha256()?;
         if self.token_file.is_some() || self.tls_ca.is_some() || self.tls_cert.is_some() {
-            let reason = "a secret takes the place of --token-file and the --tls- flags: give one or the other, and \
+            let reason = "a secret replaces --token-file and the --tls- flags: give one or the other, and \
                           check the QUORUM_ variables of this shell";
             return Err(ClientError::Secret(reason.into()));
         }

@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_socket_that_accepts_and_never_answers_costs_no_more_than_the_patience() {
+    async fn a_socket_that_accepts_and_never_answers_costs_no_more_than_the_timeout() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let options = JoinOptions {
             link: LinkOptions { url: silent.local_addr().unwrap().to_string(), ..LinkOptions::default() },

@@ -179,7 +179,7 @@ mod tests {
         }
         let bytes = policy_to_le(&old, Precision::F32);
         let none = encode(bytes.len(), Precision::F32, 100, |f, l| Some((vec![0; l], bytes[f..f + l].to_vec())));
-        assert_eq!(none, Ok(None), "what does not pay is given up");
+        assert_eq!(none, Ok(None), "a delta that saves too little is given up");
     }
 
     #[test]

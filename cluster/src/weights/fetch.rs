@@ -1,5 +1,8 @@
 //! Fetches weights as chunk streams and verifies their digests before use (INV-8).
 //! Weights may also come from relays.
+//!
+//! If a source breaks off or is silent for `cluster.relay_seconds`, the worker continues from the same byte with
+//! another. It falls back to the coordinator after three, or at once if it cannot reach a relay.
 
 use super::delta;
 use super::error::ContentError;

@@ -111,7 +111,7 @@ const CERTIFICATE: &[&str] = &["certificate"];
 const NO_TLS: &[&str] = &["corrupt message"];
 const ANY: &[&str] = &[];
 
-const PAY: &str = "raise the quota or add credit, and repeat the command";
+const ADD_CREDIT: &str = "raise the quota or add credit, and repeat the command";
 const TRUST: &str = "if a private authority signed its certificate, put that authority's PEM file in SSL_CERT_FILE";
 const USE_VISION: &str = "choose a model that takes images, or start llama-server with --mmproj";
 const CHECK_MODEL: &str = "{url}, and check the model's name";
@@ -146,8 +146,8 @@ const TABLE: [Rule; 27] = {
         rule(Status(400..=599), NO_ROUTE, 0, Stop, "{url}"),
         rule(Status(400..=599), NO_VISION, 0, Stop, USE_VISION),
         rule(Status(400..=499), FILTERED, 0, Refuse, ""),
-        rule(Status(400..=499), NO_CREDIT, 0, Stop, PAY),
-        rule(Status(402..=402), ANY, 0, Stop, PAY),
+        rule(Status(400..=499), NO_CREDIT, 0, Stop, ADD_CREDIT),
+        rule(Status(402..=402), ANY, 0, Stop, ADD_CREDIT),
         rule(Status(400..=400), WRONG_KEY, 0, Stop, "{key}"),
         rule(Status(401..=403), ANY, 0, Stop, "{key}"),
         rule(Status(400..=400), WRONG_MODEL, 0, Stop, "check the model's name"),
@@ -158,7 +158,7 @@ const TABLE: [Rule; 27] = {
         rule(Status(400..=500), NO_ROOM, 0, Skip, SEND_LESS),
         rule(Status(413..=413), ANY, 0, Skip, SEND_LESS),
         rule(Status(400..=499), ANY, 0, Skip, CHECK_IMAGES),
-        // Mostly a fault with one input, which waiting does not mend.
+        // Mostly a fault with one input, which waiting does not fix.
         rule(Status(500..=501), ANY, 3, Skip, LATER),
         rule(Status(502..=599), ANY, 6, Skip, LATER),
     ]

@@ -1,5 +1,9 @@
 //! A client of OpenAI-compatible chat completions, for voters and judges. It adapts its requests to what the server
 //! takes, and retries as the table in `failure.rs` says.
+//!
+//! Replies are stored as they came, and `quorum_labels::reply` reads their votes each time. A failed request is retried
+//! for a minute. If only that row is at fault, it is skipped, and the next command sends it again. A wrong key, a lack
+//! of credit or a lasting rate limit stops the command.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -181,7 +181,7 @@ impl Bundle {
     }
 }
 
-/// Replaces a file atomically. It needs no sync, because every use compares it and mends what a power cut has damaged.
+/// Replaces a file atomically. It needs no sync, because every use compares it and fixes what a power cut has damaged.
 fn replace_unsynced(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let replaced = fs::write(temporary, bytes).and_then(|()| fs::rename(temporary, path));
     if replaced.is_err() {

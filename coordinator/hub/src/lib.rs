@@ -1,6 +1,15 @@
 //! Models and data sets by their name on the Hugging Face hub: `hf://ORGANISATION/NAME[@REVISION]`, models also without
 //! `hf://`. They are fetched into the hub's usual cache, where `hf download` and transformers find them too, and the
 //! run goes on with the directory there. The network part is behind the cargo feature `hub`.
+//!
+//! `--model ORG/NAME[@REVISION]` downloads the configuration, tokenizer, processor and one set of weights into the
+//! usual Hugging Face cache; `plan` skips the weights. A directory of that name wins, unless you put `hf://` in front.
+//! An interrupted or stalled download continues where it stopped. A rate limit or another process's download of the
+//! same file is waited out, and if the hub is unreachable, the cached copy is used. Files come over HTTPS, not Xet, so
+//! fetch one above 50 GB with `hf download` first. A run remembers the revision's directory, so resuming needs no
+//! network. `HF_TOKEN`, `HF_HOME`, `HF_HUB_CACHE`, `HF_ENDPOINT`, `HF_HUB_OFFLINE` and `HF_HUB_DOWNLOAD_TIMEOUT` work
+//! as in Python. An expired token is not renewed: public repositories are fetched without it, and others need
+//! `hf auth login`.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

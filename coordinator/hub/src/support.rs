@@ -72,7 +72,7 @@ impl Backends {
         let command = words.join(" ");
         Some(format!(
             "Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed \
-             (docs/gpu.md), run:\n  {command}"
+             (docs/clusters/gpus.md), run:\n  {command}"
         ))
     }
 }

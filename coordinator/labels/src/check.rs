@@ -1,21 +1,27 @@
-//! Validates a submitted group against its lease, recounts its vote and computes its rewards. Pure.
+//! Checks a group of responses that a worker has submitted. [`validate`] compares the group with its lease, and
+//! [`reward_or_grade`] then counts the vote and computes the rewards. These functions do no I/O.
+//!
+//! The coordinator does not trust a worker's vote, so `validate` extracts the answers from the texts again. If the user
+//! has a program that extracts answers, [`vote_again`] then replaces them. The vote of `reward_or_grade` is the one
+//! that is stored.
+
+mod scores;
+
+pub use scores::read_scores;
 
 pub use crate::checked::Checked;
 use crate::checked::keep_response;
+pub use crate::deprecated::check::*;
 use crate::evaluate::Graded;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::objects;
 use crate::reward::{Due, group_rewards, teacher_rewards};
 use crate::sample_only::SampleOnly;
-use crate::scores::Scores;
-use crate::speller::Candidates;
 use crate::teacher_answer::{Response, TeacherAnswer};
 use crate::vocabulary::{Impossible, Vocabulary};
-use quorum_core::RunConfig;
 use quorum_core::Task;
 use quorum_core::group::Group;
 use quorum_core::reward::RewardSource;
-use quorum_core::seed::Stream;
 use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Finish};
 use quorum_core::vote::{self, VoteRecord};
@@ -23,16 +29,16 @@ use quorum_proto::v1;
 use quorum_proto::wire::WireError;
 
 /// Upper bound on the decoded bytes of one token. A longer text cannot have come from the response's tokens.
-const MOST_BYTES_PER_TOKEN: usize = 256;
+const MAX_BYTES_PER_TOKEN: usize = 256;
 /// How far above 0 rounding may push a log-prob.
 const LOGPROB_SLACK: f32 = 1e-3;
 /// No sampler draws a token with probability e^-1000, and lower log-probs would corrupt sums.
-const LEAST_LOGPROB: f32 = -1e3;
+const MIN_LOGPROB: f32 = -1e3;
 
-/// (step, prompt index, row, version) of a group, as [`Wrong::Address`] reports it.
+/// The step, prompt index, row and version of a group, as [`Wrong::Address`] reports them.
 type Address = (u64, u32, u64, u64);
 
-/// Why a group is invalid. Reported to its worker, the log and the user.
+/// Why a group is invalid. The reason goes to the group's worker, the log and the user.
 #[derive(Debug, thiserror::Error)]
 pub enum Wrong {
     #[error(transparent)]
@@ -47,15 +53,15 @@ pub enum Wrong {
     Samples { given: Vec<(u32, u32)>, wanted: Vec<(u32, u32)> },
     #[error("sample {sample} has {tokens} tokens, finish {finish:?}; the limit is {most}")]
     Length { sample: u32, tokens: usize, finish: Finish, most: usize },
-    #[error("sample {sample} needs {tokens} log-probs from {least} to 0", least = LEAST_LOGPROB)]
+    #[error("sample {sample} needs {tokens} log-probs from {least} to 0", least = MIN_LOGPROB)]
     LogProbs { sample: u32, tokens: usize },
     #[error("the text of sample {sample} is longer than its tokens can be")]
     Text { sample: u32 },
-    #[error("sample {sample} is judged with more than {most}")]
+    #[error("the model's score of sample {sample} is above the maximum of {most}")]
     Judged { sample: u32, most: f32 },
     #[error(
-        "sample {sample} names other weights than version {version}: they must rise along its tokens, up to version \
-         {newest}"
+        "the versions of the weights in sample {sample} must rise along its tokens, from version {version} to at most \
+         version {newest}"
     )]
     Spans { sample: u32, version: u64, newest: u64 },
     #[error("the lease asks for the log-probs of {0} candidates; a worker of an older release cannot score them")]
@@ -64,11 +70,12 @@ pub enum Wrong {
     Token(#[from] Impossible),
 }
 
-/// Validates `group` against its lease (INV-2), checks its vote, and returns the answers extracted from its texts.
+/// Checks that `group` has the responses that its lease asked for (INV-2), and that its vote follows from their texts.
+/// Returns the answer that was extracted from each response.
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
-pub fn read(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
+pub fn validate(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong> {
     let record = inputs.record(task)?;
     check_shape(inputs, task, version, record.row, group)?;
     let rule = &inputs.config.vote;
@@ -86,8 +93,8 @@ pub fn read(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Resu
     Ok(answers)
 }
 
-/// Recomputes the group's vote from answers that the user's program extracted.
-pub fn voted(
+/// Replaces the group's vote with one over the answers that the user's program has extracted.
+pub fn vote_again(
     inputs: &RunInputs,
     task: Task,
     group: Group,
@@ -97,33 +104,40 @@ pub fn voted(
     (Group { vote: vote::vote(&answers, &inputs.config.vote), ..group }, answers)
 }
 
-/// Recounts the vote over `answers` with the question's choices, then rewards or grades the group by task kind.
+/// Counts the final vote over `answers`. Unlike the worker, it knows the question's options, so it counts a letter and
+/// that option's text as one answer.
+///
+/// A training group then gets its rewards, and an evaluation's group is graded against the label. Of any other group,
+/// only the vote and at most one response are kept.
 ///
 /// # Errors
 /// There is no such task.
-pub fn settle(
+pub fn reward_or_grade(
     inputs: &RunInputs,
     task: Task,
     mut group: Group,
     mut answers: Vec<Option<String>>,
 ) -> Result<Checked, Wrong> {
     let record = inputs.record(task)?;
+    // With a schema, each response is a JSON object whose fields are voted on one by one.
+    // A row that asks for a single field is an ordinary question.
     if let Some(schema) = inputs.schema()
         && record.field.is_none()
     {
-        return Ok(objects::settle(inputs, schema, task, record, group, &answers));
+        return Ok(objects::reward_or_grade(inputs, schema, task, record, group, &answers));
     }
 
+    // If the options were rotated, this translates each answer back to the letters of the original question.
     inputs.restore_answers(task.purpose, record, &group.completions, &mut answers);
     if inputs.sample_only.is_some_and(SampleOnly::votes) {
-        // A response that was cut off must not become a label.
+        // This run collects a voter's labels. A truncated response must not become one, so it counts as unanswered.
         answers = vote::counted(&group.completions, answers, vote::Truncated::Punish);
     }
     let grader = inputs.grader(Some(record));
     group.vote = vote::vote_with(&answers, &inputs.config.vote, &grader);
 
     let label = record.answer.as_deref().map(|label| grader.resolve_label(label));
-    let due = Due {
+    let reward_inputs = Due {
         step: task.step,
         row: record.row,
         responses: &group.completions,
@@ -136,23 +150,30 @@ pub fn settle(
         TaskKind::Train => {
             let teacher_answer = inputs.teacher.get(task.step, record.row);
             let taught = teacher_answer.as_ref().map(|answer| &answer.vote);
-            let rewards = group_rewards(&inputs.config, &Due { taught, ..due });
+            let rewards = group_rewards(&inputs.config, &Due { taught, ..reward_inputs });
             Ok(Checked::Train(Group { rewards, ..group }))
         }
+        // The response shows how the model writes an answer, for example with a capital and a full stop.
         TaskKind::Spell => {
-            let response = group.completions.first().map(|first| Response::from_completion(first, false));
+            let is_rewarded = false;
+            let response = group.completions.first().map(|first| Response::from_completion(first, is_rewarded));
             Ok(Checked::Taught(TeacherAnswer { response, ..TeacherAnswer::from_vote(group.vote) }, 0))
         }
+        // In self-training, the teacher's best response is kept as the example to learn. The control with random
+        // rewards keeps any rewarded response.
         TaskKind::Teach if inputs.config.imitates() => {
-            let rewards = teacher_rewards(&inputs.config, &due);
+            let rewards = teacher_rewards(&inputs.config, &reward_inputs);
             let is_random = inputs.config.rollout.reward == RewardSource::Random;
             let responses = inputs.restore_responses(record, group.completions);
             let answer = TeacherAnswer::with_response(group.vote, &responses, &rewards, is_random);
             Ok(Checked::Taught(answer, tokens))
         }
+        // Only the vote is needed of a teacher in GRPO, of a question that was asked without its images, and of the
+        // anchor questions that show drift.
         TaskKind::Teach | TaskKind::Blind | TaskKind::Anchor | TaskKind::AnchorVote | TaskKind::AnchorGreedy => {
             Ok(Checked::Taught(TeacherAnswer::from_vote(group.vote), tokens))
         }
+        // An evaluation asks each question greedily, at its usual temperature, and at a low one.
         TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let mut graded = Graded::by(&grader, &group, answers, label);
@@ -162,62 +183,12 @@ pub fn settle(
     }
 }
 
-/// Turns the scores of a question's choices into a task result. An evaluation draws its responses from the scores.
-///
-/// # Errors
-/// The scores do not match the lease.
-pub fn scored(
-    inputs: &RunInputs,
-    task: Task,
-    candidates: &Candidates,
-    mut group: Group,
-    logprobs: &[f32],
-) -> Result<Checked, Wrong> {
-    let config = &inputs.config;
-    let record = inputs.record(task)?;
-    check_address(task, group.version, record.row, &group)?;
-    let scores = Scores::from_logprobs(candidates, logprobs).ok_or(Wrong::Scores(candidates.prefixes.len()))?;
-    if task.purpose == TaskKind::Teach {
-        let vote = scores.vote(scores.likeliest(), &config.vote, &inputs.grader(Some(record)));
-        return Ok(Checked::Taught(TeacherAnswer { scores: Some(scores), ..TeacherAnswer::from_vote(vote) }, 0));
-    }
-    if inputs.sample_only.is_some_and(SampleOnly::votes) {
-        let scores = (task.purpose == TaskKind::EvalGreedy).then(|| scores.without_negligible());
-        return Ok(Checked::Eval(Graded { scores, tokens: 1, ..Graded::failed(0) }));
-    }
-
-    let mut answers = Vec::new();
-    group.completions.clear();
-    for (sample, name) in draw_choices(config, task, record.row, &scores) {
-        let Response { text, tokens, .. } = inputs.spelled_response(name)?;
-        group.completions.push(Completion { text, tokens, ..Completion::blank(sample) });
-        answers.push(Some(name.to_owned()));
-    }
-
-    let mut checked = settle(inputs, task, group, answers)?;
-    let is_shown = task.purpose == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::keeps_responses);
-    if is_shown && let Checked::Eval(graded) = &mut checked {
-        graded.scores = Some(scores);
-    }
-    Ok(checked)
-}
-
-/// Draws a choice for each sample of a task. Returns the samples' indices and the choices' names.
-fn draw_choices<'a>(config: &RunConfig, task: Task, row: u64, scores: &'a Scores) -> Vec<(u32, &'a str)> {
-    let mut stream = Stream::named("choices", &[config.run.seed, task.purpose.key().into(), task.step, row]);
-    let temperature = task.purpose.sampling(config).temperature;
-    let mut drawn = Vec::new();
-    for (sample, _) in task.purpose.samples(config) {
-        drawn.push((sample, scores.draw(temperature, stream.uniform(sample.into()))));
-    }
-    drawn
-}
-
-/// Checks that the learner can train on a group that the ledger holds for the open step.
+/// Checks a group of the current step that was read back from the ledger, before the learner trains on it.
 ///
 /// # Errors
 /// What is wrong with the group, naming the field.
-pub fn stored(inputs: &RunInputs, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
+pub fn validate_stored(inputs: &RunInputs, task: Task, message: v1::GroupMsg) -> Result<(), Wrong> {
+    // An empty group stands for a prompt that no worker could answer.
     let given_up = message.completions.is_empty() && message.worker.is_empty();
     let group = Group::try_from(message)?;
     let row = inputs.record(task)?.row;
@@ -244,13 +215,15 @@ fn check_shape(inputs: &RunInputs, task: Task, version: u64, row: u64, group: &G
         return Err(Wrong::Samples { given, wanted: expected });
     }
 
-    let most_judged = inputs.config.rollout.reward.rule().judged.unwrap_or(0.0);
+    // For some rewards, the model scores its own responses.
+    let max_score = inputs.config.rollout.reward.rule().judged.unwrap_or(0.0);
     for response in &group.completions {
-        if response.judged.is_some_and(|judged| judged > most_judged) {
-            return Err(Wrong::Judged { sample: response.sample, most: most_judged });
+        if response.judged.is_some_and(|judged| judged > max_score) {
+            return Err(Wrong::Judged { sample: response.sample, most: max_score });
         }
     }
 
+    // With partial rollouts, a response may continue under newer weights, up to those that its step trains.
     let newest = if inputs.config.is_partial(task.purpose) { task.step } else { version };
     for response in &group.completions {
         if !spans_fit(response, version, newest) {
@@ -258,14 +231,15 @@ fn check_shape(inputs: &RunInputs, task: Task, version: u64, row: u64, group: &G
         }
     }
 
-    let most_tokens = task.purpose.sampling(&inputs.config).max_new_tokens as usize;
+    let max_tokens = task.purpose.sampling(&inputs.config).max_new_tokens as usize;
     for response in &group.completions {
-        check_response(inputs.vocabulary(), most_tokens, response)?;
+        check_response(inputs.vocabulary(), max_tokens, response)?;
     }
     Ok(())
 }
 
-/// Whether every token was sampled by a version from `oldest` to `newest` (INV-3), and no span is empty.
+/// Whether the response's spans are possible (INV-3). A span begins wherever the response switched to newer weights, so
+/// its version must be above `oldest`, which is the lease's, and at most `newest`.
 fn spans_fit(response: &Completion, oldest: u64, newest: u64) -> bool {
     let spans = &response.spans;
     let versions_fit = spans.iter().all(|span| oldest < span.version && span.version <= newest);
@@ -273,18 +247,18 @@ fn spans_fit(response: &Completion, oldest: u64, newest: u64) -> bool {
     versions_fit && starts_fit && spans.is_sorted_by(|a, b| a.start < b.start && a.version < b.version)
 }
 
-fn check_response(vocabulary: Option<&Vocabulary>, most_tokens: usize, response: &Completion) -> Result<(), Wrong> {
+fn check_response(vocabulary: Option<&Vocabulary>, max_tokens: usize, response: &Completion) -> Result<(), Wrong> {
     let sample = response.sample;
     let tokens = response.tokens.len();
-    let is_cut_early = response.finish == Finish::Length && tokens < most_tokens;
-    if tokens == 0 || tokens > most_tokens || is_cut_early {
-        return Err(Wrong::Length { sample, tokens, finish: response.finish, most: most_tokens });
+    let is_cut_early = response.finish == Finish::Length && tokens < max_tokens;
+    if tokens == 0 || tokens > max_tokens || is_cut_early {
+        return Err(Wrong::Length { sample, tokens, finish: response.finish, most: max_tokens });
     }
-    let possible = LEAST_LOGPROB..=LOGPROB_SLACK;
+    let possible = MIN_LOGPROB..=LOGPROB_SLACK;
     if response.logprobs.len() != tokens || !response.logprobs.iter().all(|logprob| possible.contains(logprob)) {
         return Err(Wrong::LogProbs { sample, tokens });
     }
-    if response.text.len() > tokens * MOST_BYTES_PER_TOKEN {
+    if response.text.len() > tokens * MAX_BYTES_PER_TOKEN {
         return Err(Wrong::Text { sample });
     }
     if let Some(vocabulary) = vocabulary {

@@ -18,7 +18,8 @@ pub enum Checked {
     /// A training group with its rewards.
     Train(Group),
     Eval(Graded),
-    /// A teacher answer, or the vote of a spelling, blind or anchor task, with the number of response tokens.
+    /// A vote that is neither trained on directly nor graded, such as a teacher's. The number counts its sampled
+    /// tokens.
     Taught(TeacherAnswer, u64),
 }
 

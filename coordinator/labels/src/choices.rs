@@ -13,7 +13,7 @@ use quorum_model::{ModelError, Processor};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How the reason ends if a run fails in a way that resuming cannot mend.
+/// How the reason ends if a run fails in a way that resuming cannot fix.
 pub const START_AGAIN: &str = "and start again";
 
 /// The tokens of all captions that a contrastive model needs for `data`. Skips rows with an option that is too long.

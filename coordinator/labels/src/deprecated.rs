@@ -51,6 +51,26 @@ pub mod pay {
     }
 }
 
+pub mod check {
+    use crate::check::{Checked, Wrong, read_scores, reward_or_grade, validate, validate_stored, vote_again};
+    use crate::inputs::RunInputs;
+    use crate::scores::Candidates;
+    use quorum_core::{Group, Task};
+    use quorum_proto::v1::GroupMsg;
+
+    quorum_core::renamed! {
+        fn read(inputs: &RunInputs, task: Task, version: u64, group: &Group) -> Result<Vec<Option<String>>, Wrong>
+            = validate;
+        fn voted(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<String>>)
+            -> (Group, Vec<Option<String>>) = vote_again;
+        fn settle(inputs: &RunInputs, task: Task, group: Group, answers: Vec<Option<String>>) -> Result<Checked, Wrong>
+            = reward_or_grade;
+        fn scored(inputs: &RunInputs, task: Task, candidates: &Candidates, group: Group, logprobs: &[f32])
+            -> Result<Checked, Wrong> = read_scores;
+        fn stored(inputs: &RunInputs, task: Task, message: GroupMsg) -> Result<(), Wrong> = validate_stored;
+    }
+}
+
 pub mod evaluate {
     use crate::evaluate::{Evaluation, metrics_by_version};
     use serde_json::Value;

@@ -77,7 +77,7 @@ pub(crate) fn list_teacher_questions(config: &RunConfig, data: &Dataset) -> BTre
 fn list_distinct_prompts(config: &RunConfig, train_len: usize, steps: Range<u64>) -> Vec<usize> {
     let rollout = &config.rollout;
     let per_step = rollout.prompts_per_step as usize;
-    // Any stretch as long as two epochs has every row, so the steps after it add none.
+    // Any run of steps as long as two epochs has every row, so the steps after it add none.
     let two_epochs = (2 * train_len).div_ceil(per_step.max(1)) as u64;
     let first_steps = steps.start..steps.end.min(steps.start + two_epochs);
     let mut rows = quorum_data::prompts_of_steps(config.run.seed, first_steps, per_step, train_len, rollout.repeats);

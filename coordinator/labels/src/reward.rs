@@ -1,5 +1,5 @@
-//! Computes a group's rewards and whether it has a learning signal. Pure. Used in training, and by
-//! `quorum ledger` to recompute rewards under other settings.
+//! Computes a group's rewards with the run's settings, and tells whether the group has anything to teach. Training
+//! uses these functions, and so does `quorum ledger rescore`, with other settings. They do no I/O.
 
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RolloutSection, RunConfig};
@@ -13,31 +13,33 @@ use quorum_core::vote::VoteRecord;
 #[derive(Debug, Clone, Copy)]
 pub struct Due<'a> {
     pub step: u64,
-    /// Row of its question.
+    /// The question's row in the data.
     pub row: u64,
     pub responses: &'a [Completion],
     pub vote: &'a VoteRecord,
     /// The teacher's vote on the question, if there is a teacher and it has answered.
     pub taught: Option<&'a VoteRecord>,
-    /// The reference answer, if the record has one.
+    /// The reference answer, if the row has one.
     pub label: Option<&'a str>,
 }
 
-/// One reward per response. Empty, which drops the group, if the teacher's vote is required but missing or rejected.
-pub fn group_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
+/// Returns one reward for each response. If the run has a teacher, and the teacher has no majority for this question,
+/// it returns no rewards, and the group is dropped.
+pub fn group_rewards(config: &RunConfig, group: &Due<'_>) -> Vec<f32> {
     if !config.teacher.votes() {
-        return compute_rewards(config, due, due.vote);
+        return compute_rewards(config, group, group.vote);
     }
-    match due.taught {
-        Some(teacher_vote) if teacher_vote.outcome.has_winner() => compute_rewards(config, due, teacher_vote),
+    match group.taught {
+        Some(teacher_vote) if teacher_vote.outcome.has_winner() => compute_rewards(config, group, teacher_vote),
         _ => Vec::new(),
     }
 }
 
-/// One reward per teacher response; the best is trained on. Empty if gates apply and reject the vote.
-pub fn teacher_rewards(config: &RunConfig, due: &Due<'_>) -> Vec<f32> {
-    let dropped = config.gates() && !due.vote.outcome.has_winner();
-    if dropped { Vec::new() } else { compute_rewards(config, due, due.vote) }
+/// Returns one reward for each of a teacher's own responses, of which self-training learns the best. It returns no
+/// rewards if the filters of `[vote]` apply and reject the teacher's vote.
+pub fn teacher_rewards(config: &RunConfig, group: &Due<'_>) -> Vec<f32> {
+    let dropped = config.gates() && !group.vote.outcome.has_winner();
+    if dropped { Vec::new() } else { compute_rewards(config, group, group.vote) }
 }
 
 /// Reconstructs a vote's answers. Voting on them again gives the same clusters.
@@ -45,7 +47,8 @@ pub fn answers(vote: &VoteRecord) -> Vec<Option<String>> {
     vote.answers().into_iter().map(|answer| answer.map(str::to_owned)).collect()
 }
 
-/// The first `n` responses of a task kind, without text. Enough for code that reads only answers and augmentations.
+/// Makes `n` responses without text, each with the augmentation that it would have in a task of this kind. They are
+/// enough to recompute a reward that does not read the texts.
 pub fn blanks(config: &RunConfig, kind: TaskKind, n: u32) -> Vec<Completion> {
     let samples = kind.samples(config);
     let augmentation = |i: u32| samples.get(i as usize).map_or(0, |(_, augmentation)| *augmentation);
@@ -53,26 +56,27 @@ pub fn blanks(config: &RunConfig, kind: TaskKind, n: u32) -> Vec<Completion> {
 }
 
 /// Rewards each response by `votes`, which is the group's own vote or the teacher's, less the length penalty.
-fn compute_rewards(config: &RunConfig, due: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
-    // The random-reward control is a function of (seed, step, row, sample).
-    let mut coin = Stream::named("random reward", &[config.run.seed, due.step, due.row]);
+fn compute_rewards(config: &RunConfig, group: &Due<'_>, votes: &VoteRecord) -> Vec<f32> {
+    // Random rewards depend only on the seed, the step, the row and the sample, so they are reproducible.
+    let mut coin = Stream::named("random reward", &[config.run.seed, group.step, group.row]);
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
-    let pool = Pool { record: due.vote, votes, rule: &config.vote, label: due.label, responses: due.responses };
-    subtract_length_penalties(config, due, rewards(config.rollout.reward, &pool, uniform))
+    let pool = Pool { record: group.vote, votes, rule: &config.vote, label: group.label, responses: group.responses };
+    subtract_length_penalties(config, group, rewards(config.rollout.reward, &pool, uniform))
 }
 
-pub(crate) fn subtract_length_penalties(config: &RunConfig, due: &Due<'_>, mut shaped: Vec<f32>) -> Vec<f32> {
+pub(crate) fn subtract_length_penalties(config: &RunConfig, group: &Due<'_>, mut shaped: Vec<f32>) -> Vec<f32> {
     if config.rollout.overlong_buffer == 0 {
         return shaped;
     }
-    for (shaped, response) in shaped.iter_mut().zip(due.responses) {
-        *shaped -= length_penalty(&config.rollout, response.tokens.len());
+    for (reward, response) in shaped.iter_mut().zip(group.responses) {
+        *reward -= length_penalty(&config.rollout, response.tokens.len());
     }
     // A short response without an answer must not come out ahead of a long one with an answer.
-    bounded(due.vote, shaped)
+    bounded(group.vote, shaped)
 }
 
-/// The length penalty (DAPO, eq. 13): 0 up to the buffer, rising to 1 at the limit.
+/// Returns the length penalty of DAPO (equation 13). It rises from 0 to 1 over the last `overlong_buffer` tokens before
+/// the length limit.
 pub(crate) fn length_penalty(rollout: &RolloutSection, tokens: usize) -> f32 {
     let buffer = rollout.overlong_buffer as f32;
     let limit = rollout.max_new_tokens as f32;
@@ -96,7 +100,7 @@ pub fn is_dropped(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> boo
 }
 
 /// Predicts how the learner uses a group with this vote and these rewards.
-/// Counts masked truncated responses as trained.
+/// It ignores that the learner may mask truncated responses.
 pub fn use_of(config: &RunConfig, vote: &VoteRecord, rewards: &[f32]) -> Use {
     if is_dropped(config, vote, rewards) {
         return Use::Dropped;
@@ -147,15 +151,15 @@ mod tests {
         let responses = blanks(&config, TaskKind::Train, answers.len() as u32);
         let vote = votes(answers);
         let teacher = teacher.map(votes);
-        let due =
+        let group =
             Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: teacher.as_ref(), label: Some("5") };
-        let rewards = group_rewards(&config, &due);
+        let rewards = group_rewards(&config, &group);
         let used = use_of(&config, &vote, &rewards);
         (rewards, used)
     }
 
     #[test]
-    fn a_group_pays_itself_or_is_paid_by_its_teacher() {
+    fn a_group_is_rewarded_by_its_own_vote_or_by_its_teachers() {
         let own = ["data.train=d", "model.path=m"];
         assert_eq!(rewards_and_use(&own, &["4", "4", "5"], None), (vec![1.0, 1.0, 0.0], Use::Teaches));
         assert_eq!(rewards_and_use(&own, &["4", "4", "4"], None), (vec![1.0; 3], Use::Flat));
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn long_responses_are_paid_less() {
+    fn long_responses_are_rewarded_less() {
         let config =
             config(&["data.train=d", "model.path=m", "rollout.max_new_tokens=100", "rollout.overlong_buffer=20"]);
         let less = |tokens| length_penalty(&config.rollout, tokens);
@@ -199,8 +203,8 @@ mod tests {
         let response = |sample, tokens: usize| Completion { tokens: vec![1; tokens], ..Completion::blank(sample) };
         let responses = [response(0, 10), response(1, 90), response(2, 100)];
         let vote = vote(&["4", "4", "5"].map(|a| Some(a.to_owned())), &config.vote);
-        let due = Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: None, label: None };
-        assert_eq!(group_rewards(&config, &due), [1.0, 0.5, -1.0]);
+        let group = Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: None, label: None };
+        assert_eq!(group_rewards(&config, &group), [1.0, 0.5, -1.0]);
     }
 
     #[test]

@@ -1,5 +1,14 @@
 //! `rollout.reward = "function"`: starts the Python program that calls the user's functions, and gives it a group's
 //! row and ground truth. `reward_functions.py` knows the signatures of EasyR1, verl and TRL.
+//!
+//! With `rollout.ground_truth=majority`, the majority answer replaces the label in the row's columns, and takes its
+//! form, such as a list or `#### 18`. In data without labels, it is plain text. A group without a majority is dropped.
+//! By default, the ground truth is the row's label as the data has it. The run says which of them it uses.
+//!
+//! As in TRL, completions are lists of messages if the column `prompt` has a conversation. Without that column, they
+//! are messages if your file reads their `["content"]`, and otherwise strings. A class, as ms-swift has them, is
+//! instantiated without arguments. In TRL's signature, a reward of `None` counts as 0. `rollout.reward_kwargs` holds
+//! further arguments, as a JSON object.
 
 use crate::inputs::RunInputs;
 use crate::program_client::{ProgramClient, Wording};

@@ -1,5 +1,16 @@
 //! Rewards from the user's own code: sends each group to a program as one line, and parses the rewards that it returns.
 //! The program is `rollout.reward_command`, or the one that calls `rollout.reward_functions`.
+//!
+//! A program's reward for a response without an answer is lowered to at most 0, and to the lowest reward of an answered
+//! response in its group. The metric `rewards_lowered` counts these, and the run warns once. The rewards of a function
+//! always stand.
+//!
+//! The `[vote]` filters apply only with `vote.gate_all`. A custom reward cannot be combined with a teacher, and the run
+//! is reproducible only if your program is.
+//!
+//! If a copy exits or exceeds `rollout.reward_seconds`, including its start-up time, another gets the group. A second
+//! failure, a list of the wrong length or a non-finite reward ends the run. Fix the program and resume. Standard error
+//! goes to `logs/reward-command.log` or `logs/extract-command.log`.
 
 use crate::evaluate::average;
 use crate::inputs::RunInputs;
@@ -221,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_group_is_paid_once_whoever_brings_it() {
+    async fn a_group_is_rewarded_once_whoever_brings_it() {
         let dir = tempfile::tempdir().unwrap();
         let command = "while read -r line; do echo \"$line\" >&2; echo '{\"rewards\": [1, 5, 0.25, -1]}'; done";
         let program = reward_program(dir.path(), command);
@@ -234,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_does_not_pay_is_named_with_what_it_did() {
+    async fn a_program_that_fails_is_named_with_what_it_did() {
         let dir = tempfile::tempdir().unwrap();
         let wrong = [
             ("read -r l; echo '{\"rewards\": [1, 2]}'", "2 rewards for 4 responses"),

@@ -80,7 +80,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_missing_answer_is_never_paid_and_order_decides_nothing(
+    fn a_missing_answer_is_never_rewarded_and_order_decides_nothing(
         group in prop::collection::vec(response(), 2..12),
         teacher in prop::collection::vec(response(), 4),
         mut config in gates(),

@@ -1,5 +1,10 @@
 //! How the start model spells answers, found from a few of its free responses, and the tokens of choices in that
 //! spelling.
+//!
+//! Quorum learns the model's format, such as `" Apple."`, from 16 greedy responses. The score of a listed answer is the
+//! summed probability of its synonyms in singular and plural, up to the first token that tells it from the other
+//! answers. Scores are normalised over the list, and the 64 likeliest are kept. The run warns if the whole list gets
+//! under 20% of the model's probability. To score each row's own options, set `teacher.scores` or `eval.scores`.
 
 pub use super::scores::Candidates;
 use super::teacher_answer::Response;
@@ -53,7 +58,7 @@ struct ChoiceSpelling {
     variant: usize,
 }
 
-/// Puts an answer in the place of `{}` in `template` (`teacher.caption`).
+/// Puts an answer in place of `{}` in `template` (`teacher.caption`).
 pub fn fill_caption(template: &str, answer: &str) -> String {
     template.replace("{}", answer)
 }

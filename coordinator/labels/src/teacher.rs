@@ -1,5 +1,10 @@
 //! The teacher's votes, one per training question and generation.
 //! Filled as answers arrive, and read to compute rewards.
+//!
+//! `teacher.rate` below 1 makes the teacher a moving average; Co-rewarding II uses `every=1`, `rate=0.01` and
+//! `final_rate=1e-5`.
+//! The learner then holds another copy of the trained weights, which every worker fetches directly from the
+//! coordinator. For a large model, raise `teacher.every` or use LoRA.
 
 use crate::teacher_answer::TeacherAnswer;
 use std::collections::{BTreeMap, HashMap};
@@ -126,7 +131,7 @@ mod tests {
         votes.add(4, 7, teacher_answer(&["2", "2", "2"]));
         let majority = |step| votes.get(step, 7).and_then(|l| l.vote.majority.clone());
         assert_eq!([0, 3, 4, 9].map(majority), ["1", "1", "2", "2"].map(|a| Some(a.to_owned())));
-        assert!(votes.get(4, 8).is_none(), "an older generation does not speak for a newer one");
+        assert!(votes.get(4, 8).is_none(), "an older generation does not stand in for a newer one");
         assert_eq!(votes.summary(0), Some((2, 1, 0.5)));
         assert_eq!(votes.summary(1), None);
     }

@@ -387,8 +387,8 @@ mod tests {
         assert!(!cut.paid, "what was cut off is no example: {cut:?}");
         assert_eq!(text(&[]), None);
         let tie = teacher_answer(&all[..2]).response.unwrap();
-        assert!(!tie.paid, "a tie pays nobody: {tie:?}");
-        assert!(teacher_answer(&all).response.unwrap().paid, "a tie pays nobody: {tie:?}");
+        assert!(!tie.paid, "a tie rewards nothing: {tie:?}");
+        assert!(teacher_answer(&all).response.unwrap().paid, "a tie rewards nothing: {tie:?}");
     }
 
     #[test]

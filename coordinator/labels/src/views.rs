@@ -143,7 +143,7 @@ impl RunInputs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::{Checked, settle};
+    use crate::check::{Checked, reward_or_grade};
     use crate::inputs::Model;
     use quorum_data::{Dataset, OpenOptions};
 
@@ -185,7 +185,7 @@ mod tests {
         let answers = Vec::from_iter(letters.chars().map(|letter| Some(letter.to_string())));
         let vote = quorum_core::vote::vote(&answers, &inputs.config.vote);
         let group = Group { step: 0, slot: 0, prompt: 0, version: 0, completions, vote, rewards: Vec::new() };
-        settle(inputs, task, group, answers).unwrap()
+        reward_or_grade(inputs, task, group, answers).unwrap()
     }
 
     fn reward(inputs: &RunInputs, letters: &str) -> Vec<f32> {

@@ -3,7 +3,7 @@
 use crate::inputs::RunInputs;
 use quorum_core::types::{Completion, Finish};
 
-const MOST_NAMED: usize = 8;
+const MAX_NAMED: usize = 8;
 
 /// The tokens that a response may contain.
 #[derive(Debug, Clone, Default)]
@@ -58,7 +58,7 @@ impl RunInputs {
             Ok(spelling) if !spelling.is_empty() => format!("`{}`", spelling.escape_debug()),
             _ => format!("token {token}"),
         };
-        let names = Vec::from_iter(tokens.iter().take(MOST_NAMED).map(name)).join(", ");
+        let names = Vec::from_iter(tokens.iter().take(MAX_NAMED).map(name)).join(", ");
         let remedy = if self.config.data.behaviours().own_markup {
             "check its chat template, and that eos_token_id in generation_config.json lists each token that ends a turn"
         } else {

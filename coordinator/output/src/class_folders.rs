@@ -88,7 +88,7 @@ impl ClassFolders {
         fs::create_dir(folder)?;
         let mut names = UniqueNames::default();
         for image in images {
-            if let Err(error) = image.ensure_drawn() {
+            if let Err(error) = image.ensure_rendered() {
                 notify(&format!("warning: a page is left out: {error}"));
                 continue;
             }
@@ -96,7 +96,7 @@ impl ClassFolders {
             let bytes = image.load()?;
             let original = image.file().or(image.path.as_deref().map(Path::new)).unwrap_or(Path::new("image"));
             let stem = find_stem(original);
-            let target = folder.join(names.claim(&stem, &choose_ending(original, &bytes)?));
+            let target = folder.join(names.claim(&stem, &choose_extension(original, &bytes)?));
             match image.file().filter(|_| self.links) {
                 Some(file) => std::os::unix::fs::symlink(file.canonicalize()?, target)?,
                 None => fs::write(target, bytes)?,
@@ -137,7 +137,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 }
 
 /// Other tools know an image by its extension, so one that has none gets that of its format.
-fn choose_ending(original: &Path, bytes: &[u8]) -> anyhow::Result<String> {
+fn choose_extension(original: &Path, bytes: &[u8]) -> anyhow::Result<String> {
     let document = DocumentFormat::detect(bytes);
     let own = original.extension().and_then(|extension| extension.to_str());
     let extension = match own.filter(|own| document.is_some() || ImageFormat::from_extension(own).is_some()) {
@@ -154,13 +154,13 @@ fn choose_ending(original: &Path, bytes: &[u8]) -> anyhow::Result<String> {
 struct UniqueNames(HashSet<String>);
 
 impl UniqueNames {
-    fn claim(&mut self, wanted: &str, ending: &str) -> String {
+    fn claim(&mut self, wanted: &str, extension: &str) -> String {
         let stem = make_safe(wanted);
-        let mut name = format!("{stem}{ending}");
+        let mut name = format!("{stem}{extension}");
         let mut number = self.0.len();
         while !self.0.insert(name.to_lowercase()) {
             number += 1;
-            name = format!("{stem}-{number}{ending}");
+            name = format!("{stem}-{number}{extension}");
         }
         name
     }

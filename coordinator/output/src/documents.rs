@@ -7,15 +7,15 @@ use crate::table::{Format, TableFile, to_object};
 use crate::workbook::Sheets;
 use crate::{Inputs, Output};
 use anyhow::Context;
-use quorum_data::schema::{DocumentKey, ItemMarks, ListTable, Schema, SchemaField};
+use quorum_data::schema::{DocumentKey, ItemProvenance, ListTable, Schema, SchemaField};
 use serde_json::{Map, Value};
 use std::path::Path;
 
 type Line = Map<String, Value>;
 type Columns<'a, R> = Vec<(&'a str, Column<'a, R>)>;
 
-/// Gives the marks of a list in the document with this index.
-pub type FindMarks<'a> = &'a dyn Fn(usize, &SchemaField) -> ItemMarks<'a>;
+/// Gives the provenance of a list in the document with this index.
+pub type FindProvenance<'a> = &'a dyn Fn(usize, &SchemaField) -> ItemProvenance<'a>;
 
 /// Without a schema, it is a plain table.
 pub struct DocumentTable {
@@ -59,8 +59,8 @@ impl DocumentTable {
     }
 
     /// Each field has one of the `columns`, under its dotted name.
-    pub fn write<R>(&self, rows: &[R], columns: Columns<R>, marks: Option<FindMarks>) -> anyhow::Result<()> {
-        self.write_with_aids(rows, columns, marks, &SheetAids::default())
+    pub fn write<R>(&self, rows: &[R], columns: Columns<R>, provenance: Option<FindProvenance>) -> anyhow::Result<()> {
+        self.write_with_aids(rows, columns, provenance, &SheetAids::default())
     }
 
     #[doc(hidden)]
@@ -68,7 +68,7 @@ impl DocumentTable {
         &self,
         rows: &[R],
         columns: Columns<R>,
-        marks: Option<FindMarks>,
+        provenance: Option<FindProvenance>,
         aids: &SheetAids,
     ) -> anyhow::Result<()> {
         let Some(schema) = self.schema.as_ref().filter(|schema| !schema.list_nested_columns().is_empty()) else {
@@ -83,12 +83,12 @@ impl DocumentTable {
         }
 
         let tables = schema.list_tables();
-        let items = Vec::from_iter(tables.iter().map(|table| take_items(table, &mut lines, marks)));
+        let items = Vec::from_iter(tables.iter().map(|table| take_items(table, &mut lines, provenance)));
         let lists = tables.iter().zip(&items);
         if self.file.format == Format::Csv {
             // The file of the documents comes last, so that it is never there without its lists.
             for ((table, items), file) in lists.zip(&self.list_files) {
-                file.write(items, &list_item_columns(table, marks.is_some()))?;
+                file.write(items, &list_item_columns(table, provenance.is_some()))?;
             }
             return self.file.write(&lines, &flat);
         }
@@ -97,7 +97,7 @@ impl DocumentTable {
             sheets.add(ListTable::DOCUMENTS, &lines, &flat, aids)?;
             for (table, items) in lists {
                 sheets
-                    .add(&table.name, items, &list_item_columns(table, marks.is_some()), &SheetAids::default())
+                    .add(&table.name, items, &list_item_columns(table, provenance.is_some()), &SheetAids::default())
                     .with_context(|| format!("the sheet `{}`", table.name))?;
             }
             sheets.save(draft)
@@ -105,7 +105,7 @@ impl DocumentTable {
     }
 }
 
-/// Gives each list its shape, and puts each object in the place of its fields.
+/// Gives each list its shape, and puts each object in place of its fields.
 fn nest_columns<'a>(schema: &'a Schema, mut columns: Columns<'a, Line>) -> Columns<'a, Line> {
     for (key, shape) in schema.list_nested_columns() {
         let is_inside = |name: &str| schema.fields.iter().any(|field| field.name == name && field.top_key() == key);
@@ -117,19 +117,19 @@ fn nest_columns<'a>(schema: &'a Schema, mut columns: Columns<'a, Line>) -> Colum
 }
 
 /// Returns a line for each item, and leaves the number of its items in each document's line.
-fn take_items(table: &ListTable, documents: &mut [Line], marks: Option<FindMarks>) -> Vec<Line> {
+fn take_items(table: &ListTable, documents: &mut [Line], provenance: Option<FindProvenance>) -> Vec<Line> {
     let mut lines = Vec::new();
     for (at, document) in documents.iter_mut().enumerate() {
         let key = DocumentKey::from_cells(&document["row"], &document["image"]);
         let Some(list) = document.get_mut(&table.field.name).filter(|list| list.is_array()) else { continue };
         let items = table.items.read_label(&list.to_string());
         *list = items.len().into();
-        lines.extend(table.make_lines(&key, &items, marks.map(|find| find(at, &table.field))));
+        lines.extend(table.make_lines(&key, &items, provenance.map(|find| find(at, &table.field))));
     }
     lines
 }
 
-fn list_item_columns(table: &ListTable, has_marks: bool) -> Columns<'_, Line> {
-    let columns = table.list_columns(has_marks).into_iter();
+fn list_item_columns(table: &ListTable, has_provenance: bool) -> Columns<'_, Line> {
+    let columns = table.list_columns(has_provenance).into_iter();
     columns.map(|(name, column_type)| (name, Column::from_key(name, column_type))).collect()
 }

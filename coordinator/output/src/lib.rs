@@ -1,5 +1,9 @@
 //! Output files of commands. They are validated before any work starts, never overwrite an input, and are
 //! written atomically.
+//!
+//! In CSV, text that a spreadsheet would compute, such as `=1+1`, gets a leading apostrophe. In a workbook, each image
+//! is a link unless its path has `#` or `%`. The answers are a drop-down menu if they have no commas and at most 255
+//! characters in all. Label Studio cannot show lists, and takes `$` in a listed answer for a variable.
 
 pub mod class_folders;
 mod column;

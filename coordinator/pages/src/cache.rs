@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
 
-/// Raise it whenever a library or this crate draws or refuses any page differently.
+/// Raise it whenever a library or this crate renders or refuses any page differently.
 const RENDERER_VERSION: u32 = 12;
 /// A page that takes more bytes as a PNG is a photograph or a scan, and is stored as a JPEG.
 const LARGEST_PNG: usize = 8 << 20;
@@ -34,7 +34,7 @@ pub(crate) struct FontUse {
     pub is_lacking: bool,
 }
 
-/// An installed font that a page was drawn with.
+/// An installed font that a page was rendered with.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UsedFont {
     /// With a digest of its file.
@@ -118,12 +118,12 @@ impl DocumentCache {
         fs::read_to_string(self.locate_file(page, "fontless")).ok()
     }
 
-    pub fn write_page(&self, page: u32, drawn: &Result<DynamicImage, String>, fonts: &FontUse) -> io::Result<()> {
-        match drawn {
+    pub fn write_page(&self, page: u32, rendered: &Result<DynamicImage, String>, fonts: &FontUse) -> io::Result<()> {
+        match rendered {
             Ok(image) => {
                 let path = self.locate_file(page, "image");
                 if self.read_page(page).is_none() {
-                    // An image that was drawn with an earlier font must not stand beside the new list.
+                    // An image that was rendered with an earlier font must not stand beside the new list.
                     _ = fs::remove_file(&path);
                 }
                 write_list(&self.locate_file(page, "fonts"), &fonts.installed)?;
@@ -142,8 +142,8 @@ impl DocumentCache {
         durable::write(&self.locate_file(page, "words"), &serde_json::to_vec(words)?)
     }
 
-    fn locate_file(&self, page: u32, ending: &str) -> PathBuf {
-        self.dir.join(format!("{page}.{ending}"))
+    fn locate_file(&self, page: u32, extension: &str) -> PathBuf {
+        self.dir.join(format!("{page}.{extension}"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The process that draws one document into the cache.
+//! The process that renders one document into the cache.
 
 use crate::cache::OPENING;
 use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB, Task};
@@ -7,9 +7,9 @@ use quorum_data::pages::{DocumentFormat, UnclearField};
 use std::io::{self, Read, Write};
 use std::process::ExitCode;
 
-/// Draws a document, if this process was started for that. It writes to its standard output only if it fails for a
+/// Renders a document, if this process was started for that. It writes to its standard output only if it fails for a
 /// reason that has nothing to do with the document.
-pub fn draw_if_asked() -> Option<ExitCode> {
+pub fn render_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|first| first == ARGUMENT)?;
     let Err(error) = run(&arguments.next()?.to_string_lossy()) else { return Some(ExitCode::SUCCESS) };
@@ -24,18 +24,18 @@ fn run(job: &str) -> io::Result<()> {
     renew_limits();
     let opened = match DocumentFormat::detect(&bytes) {
         Some(DocumentFormat::Pdf) => {
-            pdf::open(bytes).map(|file| draw_pages(&job, pdf::PdfPages::new(&file, job.is_strict, job.renders_more)))
+            pdf::open(bytes).map(|file| render_pages(&job, pdf::PdfPages::new(&file, job.is_strict, job.renders_more)))
         }
         Some(DocumentFormat::Tiff) => {
-            tiff::TiffPages::open(&bytes, job.renders_more).map(|pages| draw_pages(&job, pages))
+            tiff::TiffPages::open(&bytes, job.renders_more).map(|pages| render_pages(&job, pages))
         }
-        Some(DocumentFormat::Heic) => Ok(draw_pages(&job, heic::Photograph(&bytes))),
+        Some(DocumentFormat::Heic) => Ok(render_pages(&job, heic::Photograph(&bytes))),
         None => Err("it is no PDF, TIFF or HEIC file; was it downloaded completely?".to_owned()),
     };
     opened.unwrap_or_else(|reason| job.cache.write_fatal(OPENING, &reason))
 }
 
-fn draw_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
+fn render_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
     let page_count = document.count_pages() as u32;
     if page_count == 0 {
         return job.cache.write_fatal(OPENING, "it has no pages");
@@ -49,12 +49,12 @@ fn draw_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
         let index = page as usize - 1;
         match job.task {
             Task::ListWords => job.cache.write_words(page, &document.list_words(index))?,
-            Task::Draw if job.cache.read_page(page).is_none() => {
+            Task::Render if job.cache.read_page(page).is_none() => {
                 renew_limits();
-                let drawn = document.draw(index, job.max_pixels);
-                job.cache.write_page(page, &drawn, &document.take_font_use())?;
+                let rendered = document.render(index, job.max_pixels);
+                job.cache.write_page(page, &rendered, &document.take_font_use())?;
             }
-            Task::Draw | Task::Nothing => {}
+            Task::Render | Task::Nothing => {}
         }
     }
     Ok(())

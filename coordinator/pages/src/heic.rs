@@ -16,12 +16,12 @@ impl Document for Photograph<'_> {
     }
 
     #[cfg(not(feature = "heic"))]
-    fn draw(&mut self, _: usize, _: u64) -> Result<DynamicImage, String> {
+    fn render(&mut self, _: usize, _: u64) -> Result<DynamicImage, String> {
         Err(NOT_BUILT.to_owned())
     }
 
     #[cfg(feature = "heic")]
-    fn draw(&mut self, _: usize, max_pixels: u64) -> Result<DynamicImage, String> {
+    fn render(&mut self, _: usize, max_pixels: u64) -> Result<DynamicImage, String> {
         fn explain(error: impl std::fmt::Display) -> String {
             format!("it is no readable HEIC image ({error}); convert it to JPEG")
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 
 /// The child's first argument. The second is the job as JSON, and its standard input is the document.
-pub(crate) const ARGUMENT: &str = "--draw-pages";
+pub(crate) const ARGUMENT: &str = "--render-pages";
 /// For opening a document, and for each page. CPU time does not depend on how busy the machine is.
 pub(crate) const CPU_SECONDS: u64 = 20;
 pub(crate) const MEMORY_GIB: u64 = 2;
@@ -27,7 +27,7 @@ pub(crate) struct Job {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Task {
     Nothing,
-    Draw,
+    Render,
     ListWords,
 }
 
@@ -44,7 +44,7 @@ impl Job {
         })
     }
 
-    /// The numbers of the pages to draw, unless there are none or too many.
+    /// The numbers of the pages to render, unless there are none or too many.
     pub fn select_pages(&self, page_count: u32) -> Result<Vec<u32>, String> {
         let pages = self.selection.list(page_count);
         if pages.is_empty() {

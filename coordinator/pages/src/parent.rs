@@ -1,4 +1,4 @@
-//! Takes a document's pages from the cache, and starts a child to draw those that are not there.
+//! Takes a document's pages from the cache, and starts a child to render those that are not there.
 
 use crate::cache::OPENING;
 use crate::heic;
@@ -7,7 +7,9 @@ use crate::words::Word;
 use quorum_cluster::os::dies_with_us;
 use quorum_cluster::process::Child;
 use quorum_data::ImageBytes;
-use quorum_data::pages::{DocumentFormat, DrawnDocument, DrawnPage, Inspection, PageFile, PageRequest, PageSelection};
+use quorum_data::pages::{
+    DocumentFormat, Inspection, PageFile, PageRequest, PageSelection, RenderedDocument, RenderedPage,
+};
 use std::io::{self, Seek, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
@@ -19,7 +21,7 @@ const STALL: Duration = Duration::from_secs(600);
 const PANICKED: i32 = 101;
 
 enum Lookup {
-    Found(DrawnDocument),
+    Found(RenderedDocument),
     /// The first page that has not been tried, or [`OPENING`].
     Lacks(u32),
 }
@@ -29,11 +31,11 @@ fn lacks_decoder(request: &PageRequest) -> bool {
     DocumentFormat::detect(request.bytes) == Some(DocumentFormat::Heic) && !cfg!(feature = "heic")
 }
 
-pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
+pub(crate) fn render(request: &PageRequest) -> Result<RenderedDocument, String> {
     if lacks_decoder(request) {
         return Err(heic::NOT_BUILT.to_owned());
     }
-    let job = Job::new(request, Task::Draw).map_err(explain_io)?;
+    let job = Job::new(request, Task::Render).map_err(explain_io)?;
     if let Lookup::Found(document) = look_up(&job, |page| job.cache.read_page(page))? {
         return Ok(document);
     }
@@ -45,7 +47,7 @@ pub(crate) fn draw(request: &PageRequest) -> Result<DrawnDocument, String> {
     }
 }
 
-/// Counts a document's pages without drawing any.
+/// Counts a document's pages without rendering any.
 pub(crate) fn inspect(request: &PageRequest) -> Result<Inspection, String> {
     if lacks_decoder(request) {
         return Ok(Inspection::Refused { reason: heic::NOT_BUILT.to_owned(), page_count: None });
@@ -100,7 +102,7 @@ pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
 }
 
 fn explain_io(error: io::Error) -> String {
-    format!("its pages cannot be drawn into the cache ({error}); QUORUM_CACHE_DIR or cache.dir names another folder")
+    format!("its pages cannot be rendered into the cache ({error}); QUORUM_CACHE_DIR or cache.dir names another folder")
 }
 
 fn look_up(job: &Job, read_page: impl Fn(u32) -> Option<Result<PageFile, String>>) -> Result<Lookup, String> {
@@ -109,9 +111,9 @@ fn look_up(job: &Job, read_page: impl Fn(u32) -> Option<Result<PageFile, String>
     let mut pages = Vec::new();
     for number in job.select_pages(page_count)? {
         let Some(image) = read_page(number) else { return lack(number) };
-        pages.push(DrawnPage { number, image });
+        pages.push(RenderedPage { number, image });
     }
-    Ok(Lookup::Found(DrawnDocument { page_count, pages, unclear_fields: job.cache.read_unclear_fields() }))
+    Ok(Lookup::Found(RenderedDocument { page_count, pages, unclear_fields: job.cache.read_unclear_fields() }))
 }
 
 fn run_child(job: &Job, bytes: &[u8]) -> io::Result<ExitStatus> {

@@ -1,4 +1,6 @@
-//! What becomes of a worker's answer to a lease, or of its report that it has none.
+//! Decides what happens when a worker answers a lease, or reports that it cannot. An answer is accepted in two stages:
+//! [`RunState::submit`] admits it, and [`RunState::recorded`] counts it once the caller has written it to the ledger.
+//! The *board* is the table of the current tasks and their leases.
 
 use super::Seconds;
 use super::lease::{Admission, Grant, OVERTAKEN};
@@ -12,16 +14,17 @@ use quorum_core::Task;
 pub enum Failure {
     /// The prompt will be retried, or another attempt is already running.
     Requeued,
-    /// The prompt will be retried by other workers, and this one is barred. Holds the message to log.
+    /// Other workers will try the prompt, and this worker gets no more prompts. The text is a message for the log.
     Barred(String),
-    /// The prompt is given up for these reasons; make that durable, then call `recorded`.
+    /// The prompt is given up for these reasons. The caller must write that to the ledger, and then call `recorded`.
     Quarantine(Vec<String>),
-    /// The lease is not current; nothing changed.
+    /// The lease is no longer valid, so nothing has changed.
     Ignored,
 }
 
 impl RunState {
-    /// Keeps a lease from expiring while a user program processes its group. Returns false if the lease has ended.
+    /// Removes a lease's deadline while the user's program processes its group, since that program has its own timeout.
+    /// Returns false if the lease has ended.
     pub fn hold(&mut self, now: Seconds, holder: &str, lease: u64) -> bool {
         let is_live = self.board.hold(holder, lease);
         if is_live {
@@ -40,7 +43,7 @@ impl RunState {
         version: u64,
     ) -> Result<Admission, Refusal> {
         self.members.touch(id, now)?;
-        let admission = self.board.judge(id, lease, fence);
+        let admission = self.board.check_lease(id, lease, fence);
         if admission != Admission::Record {
             return Ok(admission);
         }
@@ -60,23 +63,25 @@ impl RunState {
             member.delivered += 1;
             member.speed.record_answer(held.age(now), held.batch_size);
         }
-        self.settle(now, lease);
+        self.close_task(now, lease);
         Ok(Admission::Record)
     }
 
     /// Handles a worker's report that it cannot answer a prompt.
     pub fn fail(&mut self, now: Seconds, id: &str, lease: u64, fence: u64, reason: &str) -> Result<Failure, Refusal> {
         self.members.touch(id, now)?;
-        if self.board.judge(id, lease, fence) != Admission::Record {
+        if self.board.check_lease(id, lease, fence) != Admission::Record {
             return Ok(Failure::Ignored);
         }
         self.record_progress(now);
 
+        // A prompt is given up when two workers have failed on it, or when the run's only worker has failed twice.
+        // If that worker has answered nothing yet, it is *suspect*: it may be at fault itself, so the prompt is kept.
         let is_suspect = self.is_suspect(id);
         let one_worker_suffices = self.is_single_worker() && !is_suspect;
         if let Some(reasons) = self.board.fail(lease, reason, one_worker_suffices) {
             self.update_exclusions();
-            self.settle(now, lease);
+            self.close_task(now, lease);
             return Ok(Failure::Quarantine(reasons));
         }
 
@@ -85,19 +90,20 @@ impl RunState {
         Ok(barred.map_or(Failure::Requeued, Failure::Barred))
     }
 
-    /// Ends a lease whose task needs no answer.
+    /// Ends a lease without an answer, because its row has already failed in an earlier step.
     /// If this returns true, the caller must persist the result and call `recorded`.
     pub fn give_up(&mut self, now: Seconds, id: &str, grant: &Grant) -> bool {
-        if self.board.judge(id, grant.lease, grant.fence) != Admission::Record {
+        if self.board.check_lease(id, grant.lease, grant.fence) != Admission::Record {
             return false;
         }
-        self.settle(now, grant.lease);
+        self.close_task(now, grant.lease);
         true
     }
 
-    /// Closes the lease's task to further answers, and cancels the other lease on it, if any.
-    fn settle(&mut self, now: Seconds, lease: u64) {
-        let Some((other, held)) = self.board.settle(lease) else { return };
+    /// Closes the lease's task to further answers, and cancels the other lease on it if it was hedged.
+    fn close_task(&mut self, now: Seconds, lease: u64) {
+        let hedged_lease = self.board.close_task(lease);
+        let Some((other, held)) = hedged_lease else { return };
         self.ended.push((other, OVERTAKEN));
         if let Some(member) = self.members.get_mut(&held.holder) {
             member.cancelled.push(other);
@@ -106,7 +112,7 @@ impl RunState {
     }
 
     /// Marks an answer as durable, and opens the next phase if it was the last.
-    /// Returns false if the task is not current.
+    /// Returns false if the task is no longer on the board.
     pub fn recorded(&mut self, now: Seconds, task: Task) -> bool {
         if !self.board.mark_durable(task) {
             return false;
@@ -114,11 +120,11 @@ impl RunState {
         self.done.insert(task);
 
         // An answer that arrives during training belongs to a later step, and must not hide a stalled learner.
-        let is_ahead = matches!(self.phase, Phase::Train { .. });
+        let is_training = matches!(self.phase, Phase::Train { .. });
         if self.board.open_count() == 0 && self.close_phase() {
             self.advance(now);
         }
-        if !is_ahead {
+        if !is_training {
             self.record_progress(now);
         }
         true

@@ -1,8 +1,7 @@
-//! The run as a pure state machine: phases, tasks, leases, members.
-//! No tokio, no clock, no I/O; time comes in as seconds since the coordinator's start.
+//! The coordinator's decisions, as a pure state machine of phases, tasks, leases and members. It has no clock and does
+//! no I/O, so callers pass in the time, as seconds since the coordinator started.
 //!
-//! It handles prompt indices, not prompts: the row at an index is a pure function of (seed, step, index), computed in
-//! `inputs`.
+//! The scheduler knows a prompt only by its step and its index in that step. `quorum_labels::inputs` finds the row.
 //!
 //! [`RunState`] is defined in `run`, and most other modules add the transitions of one topic to it. To follow a step,
 //! read `membership` (a worker joins), `grants` (it gets leases), `answers` (it submits groups) and `learner` (the step
@@ -43,13 +42,13 @@ mod edges;
 #[cfg(test)]
 mod fixtures;
 #[cfg(test)]
+mod hedging_tests;
+#[cfg(test)]
 mod histories;
 #[cfg(test)]
 mod outages;
 #[cfg(test)]
 mod props;
-#[cfg(test)]
-mod seconds;
 #[cfg(test)]
 mod verdicts;
 #[cfg(test)]

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_pay_nobody_are_followed_by_as_many_further_ones() {
+    fn groups_without_rewards_are_followed_by_as_many_further_ones() {
         for (refill, no_signal, further) in
             [(0, &[0, 1][..], &[][..]), (3, &[], &[]), (3, &[2], &[4]), (3, &[0, 3], &[4, 5]), (1, &[0, 1, 2, 3], &[4])]
         {

@@ -46,7 +46,7 @@ impl RunState {
     ) -> Result<Option<InvalidGroupAction>, Refusal> {
         self.touch(now, id)?;
         let Some(task) = self.board.task_of(lease) else { return Ok(None) };
-        if self.board.judge(id, lease, fence) != Admission::Record {
+        if self.board.check_lease(id, lease, fence) != Admission::Record {
             return Ok(None);
         }
         self.board.release(lease);

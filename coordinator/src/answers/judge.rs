@@ -44,7 +44,7 @@ impl JudgeOptions {
     }
 }
 
-/// The judge's prompt, as published in docs/evaluation.md.
+/// The judge's prompt, as published in docs/reference/answers.md.
 /// Changing it makes metrics incomparable across Quorum versions.
 pub(crate) fn build_prompt(question: &str, label: &str, tail: &str) -> String {
     format!(
@@ -243,6 +243,10 @@ mod tests {
 
     #[test]
     fn the_prompt_is_the_published_one() {
-        assert!(include_str!("../../../docs/evaluation.md").contains(&build_prompt("{question}", "{label}", "{tail}")));
+        assert!(include_str!("../../../docs/reference/answers.md").contains(&build_prompt(
+            "{question}",
+            "{label}",
+            "{tail}"
+        )));
     }
 }

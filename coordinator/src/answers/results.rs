@@ -45,7 +45,7 @@ pub(crate) struct Answered {
     /// With a schema: whether the image's greedy response is a JSON object with a fitting value for every field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid: Option<bool>,
-    /// For a list, the F1 that counts in the place of each of the [`BASE_METRICS`].
+    /// For a list, the F1 that counts in place of each of the [`BASE_METRICS`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub f1: BTreeMap<String, f64>,
 }

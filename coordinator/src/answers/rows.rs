@@ -87,7 +87,7 @@ pub(crate) fn answer_columns(rows: &[Row], with_votes: bool) -> Vec<(&'static st
 /// The columns that `answer` writes with a schema: a typed column for each field instead of `question` and `answer`.
 pub(crate) fn field_columns<'a>(schema: &'a Schema, with_votes: bool) -> Vec<(&'a str, Column<'a, Row>)> {
     let mut columns: Vec<(&str, Column<Row>)> = answer_columns(&[], with_votes);
-    // A field takes the place of a column with its name.
+    // A field replaces a column with its name.
     let is_field = |name: &str| {
         schema.fields.iter().any(|field| field.top_key() == name) || name == "id" && schema.has_field(name)
     };

@@ -1,76 +1,62 @@
-//! The command line, with one file or folder for each sub-command. The entry point of each is `run`.
+//! The command line. The commands are grouped by job, as in `quorum --help`, and each has a file or folder whose entry
+//! point is `run`. `training/train/` starts the coordinator of a training run.
 
-mod answer;
-mod ask;
-mod certs;
-mod chaos;
-mod compare;
-mod completions;
-mod config;
-mod data;
-mod doctor;
-mod eval;
-mod export;
-mod extend;
-mod grade;
+mod cluster;
+mod evaluation;
 mod help;
-mod import;
-mod label;
-mod ledger;
-mod peers;
+mod labelling;
+mod monitoring;
 mod placement;
-mod plan;
-mod probe;
-mod report;
-mod resume;
-mod review;
-pub mod rewind;
+mod research;
 mod sample_only;
-mod samples;
-mod status;
-mod synthesize;
-mod table;
-mod train;
-mod view;
-mod vote;
+mod setup;
+mod training;
 
 pub use crate::options::{settings, values_of};
 pub use crate::show::logs::init_logging;
 pub use help::parse_or_exit;
+pub use training::rewind;
 
 use crate::models::export_options::{Dtype, ExportOptions};
 use crate::options::command_line::is_model_key;
 use crate::options::{RunOptions, typed_words};
 use crate::runs::subrun::ReportedFailure;
-use answer::AnswerOptions;
-use ask::AskOptions;
-use certs::CertsOptions;
-use chaos::ChaosOptions;
 use clap::{CommandFactory, Parser, Subcommand};
-use compare::CompareOptions;
-use data::DataCommand;
-use doctor::DoctorOptions;
-use eval::EvalOptions;
-use extend::ExtendOptions;
-use help::{BareData, ByTask, Ignored};
-use label::LabelOptions;
-use ledger::LedgerOptions;
-use peers::PeersOptions;
-use plan::PlanOptions;
-use probe::ProbeOptions;
+use cluster::certs::CertsOptions;
+use cluster::chaos::ChaosOptions;
+use cluster::doctor::DoctorOptions;
+use cluster::{certs, chaos, doctor};
+use evaluation::answer::AnswerOptions;
+use evaluation::ask::AskOptions;
+use evaluation::compare::CompareOptions;
+use evaluation::eval::EvalOptions;
+use evaluation::{answer, ask, compare, eval};
+use help::{BareData, ByJob, Ignored};
+use labelling::label::LabelOptions;
+use labelling::review::ReviewOptions;
+use labelling::{label, review};
+use monitoring::ledger::LedgerOptions;
+use monitoring::status::StatusOptions;
+use monitoring::{ledger, report, status, view};
 use quorum_labels::sample_only::SampleOnly;
 use quorum_store::rundir::LEDGER;
-use review::ReviewOptions;
-use status::StatusOptions;
+use research::peers::PeersOptions;
+use research::synthesize::SynthesizeOptions;
+use research::table::TableOptions;
+use research::{grade, peers, synthesize, table, vote};
+use setup::data::DataCommand;
+use setup::{completions, config, data, import, samples};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use synthesize::SynthesizeOptions;
-use table::TableOptions;
+use training::extend::ExtendOptions;
+use training::plan::PlanOptions;
+use training::probe::ProbeOptions;
+use training::{export, extend, plan, probe, resume, train};
 
 /// Quorum improves a vision-language model on your images, without labels.
 #[derive(Debug, Parser)]
 #[command(name = help::program_name(), version, max_term_width = 110)]
-#[command(mut_args(help::share_option), mut_subcommands(|command| help::organize("", command)), by_task())]
+#[command(mut_args(help::share_option), mut_subcommands(|command| help::organize("", command)), by_job())]
 pub struct Cli {
     // First, because reading the other fields consumes the matches.
     #[command(flatten)]

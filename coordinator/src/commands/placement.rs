@@ -1,6 +1,6 @@
 //! Settles which processes a command starts on this machine, and warns of cluster settings that it would ignore.
 
-use super::label::LabelOptions;
+use super::labelling::label::LabelOptions;
 use super::{Cli, Command};
 use crate::options::auto::{BUNDLED_REASON, Urgency, has_bundled_model};
 use crate::options::{RunOptions, values_of};
@@ -69,7 +69,10 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
     match &cli.command {
         None | Some(Command::Plan(_)) if is_auto && cli.run.hosts.is_empty() && !names_workers() => cli.run.workers = 1,
         Some(Command::Peers(_) | Command::Chaos(_) | Command::Table(_)) => {
-            ensure!(!is_auto, "this command does not take --device auto; name its devices yourself (docs/gpu.md)");
+            ensure!(
+                !is_auto,
+                "this command does not take --device auto; name its devices yourself (docs/clusters/gpus.md)"
+            );
         }
         Some(Command::Label(LabelOptions { workers: 0, .. })) => cli.run.workers = 0,
         Some(Command::Eval(_) | Command::Answer(_)) if cli.run.workers == 0 => {}

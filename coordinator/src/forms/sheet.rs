@@ -25,7 +25,7 @@ pub(crate) enum SheetFile {
 impl SheetFile {
     pub fn open(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
         if !has_contents(path) {
-            if path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("xlsx")) {
+            if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("xlsx")) {
                 quorum_cluster::logging::notify("warning: --csv writes CSV, so rename the file to .csv to open it");
             }
             return Output::fresh(path, inputs).map(Self::New).context("--csv");
@@ -53,7 +53,7 @@ pub(crate) fn write(output: &Output, columns: &[&str], rows: Vec<Vec<String>>) -
 
 /// A row's cell of image paths. The images are copied to `dir`, because they may be embedded in the data file.
 pub(crate) fn copy_images(record: &Record, item: &str, dir: &Path) -> anyhow::Result<String> {
-    if let Err(error) = record.images.iter().try_for_each(quorum_data::ImageBytes::ensure_drawn) {
+    if let Err(error) = record.images.iter().try_for_each(quorum_data::ImageBytes::ensure_rendered) {
         // The person can open the document itself.
         return Ok(error.to_string());
     }

@@ -4,7 +4,7 @@ use super::lines::{LabelledCell, LineFormat};
 use crate::answers::rows::list_input_rows;
 use anyhow::Context;
 use quorum_data::Dataset;
-use quorum_data::schema::{InputRow, ItemMarks, ItemShares, SchemaField};
+use quorum_data::schema::{InputRow, ItemProvenance, ItemShares, SchemaField};
 use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::pool::Labelled;
@@ -137,7 +137,7 @@ impl<'a> LabelTable<'a> {
         let find_marks = |line: usize, field: &SchemaField| {
             let list = &self.lists[&(line, field.name.clone())];
             let cells = &self.cells[list.index];
-            ItemMarks {
+            ItemProvenance {
                 source: cells.source(self.credit()),
                 confidence: cells.confidence,
                 shares: list.shares.as_ref(),

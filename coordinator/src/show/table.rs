@@ -102,7 +102,7 @@ fn write_training_summary(out: &mut String, report: &Report) {
     );
     if !report.extended_from.is_empty() {
         let from: Vec<String> = report.extended_from.iter().map(u64::to_string).collect();
-        let _ = writeln!(out, "extended after step {}: docs/resume.md says what that means", from.join(", "));
+        let _ = writeln!(out, "extended after step {}: docs/training/resume.md says what that means", from.join(", "));
     }
 }
 

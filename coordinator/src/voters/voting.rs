@@ -4,7 +4,7 @@ use super::ballots::{find_ballot, summarize_ballots};
 use super::endpoint::Endpoint;
 use super::file;
 use super::local::{LocalVoter, VoterTurn};
-use super::pages::draw_pages;
+use super::pages::render_pages;
 use super::recorded::{self, EarlierRun};
 use super::setup::VotingSetup;
 use crate::options::RunOptions;
@@ -19,7 +19,7 @@ use quorum_labels::ballot::{Ballot, Ballots};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::known::check_for_slips;
+use quorum_preflight::prepare::known::check_for_typos;
 use quorum_preflight::prepare::stored_run::{VoterKey, json_write};
 use quorum_store::ledger::{Ledger, VOTER_KEYS, Write};
 use quorum_store::rundir::LEDGER;
@@ -78,10 +78,12 @@ pub(crate) fn list_stages(config: &RunConfig) -> Vec<Stage> {
 /// Whether a folder has JSON files, and no model's configuration or weights.
 fn holds_answers(folder: &Path) -> bool {
     let files = Vec::from_iter(folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
-    let has_ending = |endings: &[&str]| {
-        files.iter().any(|file| endings.iter().any(|ending| file.extension() == Some(ending.as_ref())))
+    let has_extension = |extensions: &[&str]| {
+        files.iter().any(|file| extensions.iter().any(|extension| file.extension() == Some(extension.as_ref())))
     };
-    has_ending(&["json"]) && !has_ending(&["safetensors", "gguf", "bin", "pt"]) && !folder.join("config.json").exists()
+    has_extension(&["json"])
+        && !has_extension(&["safetensors", "gguf", "bin", "pt"])
+        && !folder.join("config.json").exists()
 }
 
 struct OpenVoter {
@@ -112,7 +114,7 @@ impl OpenVoter {
 
     /// Returns the ballots and what they depend on. The key is empty unless the voter is a local model.
     fn vote(&self, turn: &VoterTurn, records: &[&Record]) -> anyhow::Result<(Ballots, VoterKey)> {
-        let abstentions = if self.is_model() { draw_pages(records) } else { Ballots::new() };
+        let abstentions = if self.is_model() { render_pages(records) } else { Ballots::new() };
         let asked = Vec::from_iter(records.iter().copied().filter(|record| !abstentions.contains_key(&record.row)));
         if asked.is_empty() && !abstentions.is_empty() {
             return Ok((abstentions, VoterKey::default()));
@@ -202,7 +204,7 @@ impl Voters {
         order.sort_by_key(|&index| self.voters[index].kind.polling_rank());
 
         let mut ballots_by_voter = vec![Ballots::new(); self.voters.len()];
-        // A local model may choose among the others' answers, and without a schema these show slips in known labels.
+        // A local model may choose among the others' answers, and without a schema these show typos in known labels.
         let keeps_ballots = has_local_voter || inputs.schema().is_none();
         let make_list = |_| SpilledList::new(&setup.parent_dir, records.len());
         let mut spilled = self.voters.iter().map(make_list).collect::<io::Result<Vec<_>>>()?;
@@ -235,7 +237,7 @@ impl Voters {
             }
             keys[index] = key;
         }
-        check_for_slips(inputs, &ballots_by_voter)?;
+        check_for_typos(inputs, &ballots_by_voter)?;
 
         let empty_vote = vote::vote(&[], &inputs.config.vote);
         Ok(Votes { ballots: spilled, empty_vote, voter_keys: json_write(VOTER_KEYS, &keys)? })

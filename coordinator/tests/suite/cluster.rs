@@ -142,7 +142,7 @@ fn a_crash_in_the_middle_of_a_step_changes_nothing() {
 }
 
 #[test]
-fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
+fn a_teacher_votes_before_the_steps_it_rewards_and_a_crash_changes_nothing() {
     let set = ["teacher.samples=5", "teacher.every=2", "vote.band_low=0.4"];
     let (whole, crashed) = teacher_runs(&set, &[3, 12, 20]);
     assert_eq!(end_state(whole.path()), end_state(crashed.path()));
@@ -156,7 +156,7 @@ fn a_teacher_votes_before_the_steps_it_pays_and_a_crash_changes_nothing() {
     assert_ne!(
         end_state(whole.path()).metrics,
         end_state(other.path()).metrics,
-        "its vote is paid by, not the groups'"
+        "the teacher's vote sets the rewards, not the groups' own"
     );
 }
 

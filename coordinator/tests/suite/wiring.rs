@@ -6,7 +6,7 @@ use fake::coordinator::{Coordinator, end_state, history, inputs};
 use fake::learner::Learner;
 use fake::worker::Worker;
 use quorum_coordinator::ledger::Browser;
-use quorum_coordinator::questions::check::{Checked, Wrong, read, settle};
+use quorum_coordinator::questions::check::{Checked, Wrong, reward_or_grade, validate};
 use quorum_coordinator::questions::inputs::RunInputs;
 use quorum_coordinator::questions::teacher_answer::TeacherAnswer;
 use quorum_coordinator::run::RunEnd;
@@ -28,8 +28,8 @@ fn make_inputs(set: &[&str]) -> (tempfile::TempDir, RunInputs) {
 
 /// Validates and rewards a group without any user program.
 fn check(run_inputs: &RunInputs, task: Task, version: u64, group: Group) -> Result<Checked, Wrong> {
-    let answers = read(run_inputs, task, version, &group)?;
-    settle(run_inputs, task, group, answers)
+    let answers = validate(run_inputs, task, version, &group)?;
+    reward_or_grade(run_inputs, task, group, answers)
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn outcome_and_rewards(set: &[&str], answers: [&str; 3]) -> (Outcome, Vec<f32>) 
 }
 
 #[test]
-fn the_coordinator_pays_by_its_own_vote() {
+fn the_coordinator_rewards_by_its_own_vote() {
     assert_eq!(outcome_and_rewards(&[], ["4", "4", "5"]), (Outcome::Used, vec![1.0, 1.0, 0.0]));
     assert_eq!(
         outcome_and_rewards(&["rollout.reward=soft", "vote.band_low=0"], ["4", "4", "5"]).1,
@@ -113,7 +113,7 @@ fn the_coordinator_pays_by_its_own_vote() {
 }
 
 #[test]
-fn a_teacher_is_asked_as_configured_and_pays() {
+fn a_teacher_is_asked_as_configured_and_sets_the_rewards() {
     let teacher = ["teacher.samples=4", "teacher.every=2", "teacher.temperature=0.4", "teacher.views=2"];
     let (_dir, m) =
         make_inputs(&[&teacher[..], &["teacher.view_strength=0.5", "view.rotate=8", "view.shift=0.04"]].concat());
@@ -195,7 +195,7 @@ fn what_stands_for_the_teachers_majority_is_imitated() {
 }
 
 #[test]
-fn truncated_responses_are_paid_as_configured() {
+fn truncated_responses_are_rewarded_as_configured() {
     let of = |choice: &str| {
         outcome_and_rewards(&[&format!("rollout.truncated={choice}"), "vote.band_low=0"], ["4", "4", "4"])
     };
@@ -228,7 +228,7 @@ fn no_prompt_comes_twice_in_a_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_does_not_pay_ends_the_run_and_a_better_one_goes_on() {
+async fn a_failing_reward_program_ends_the_run_and_a_fixed_one_resumes_it() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     let start = |later: &str| {
@@ -253,7 +253,7 @@ async fn a_program_that_does_not_pay_ends_the_run_and_a_better_one_goes_on() {
     let mut learner = Learner::join(&c.url, "learner", path).await.unwrap();
     assert!(learner.work(None).await.unwrap().accepted);
     assert_eq!(c.ended().await, RunEnd::Complete);
-    assert_eq!(worker.await.unwrap().unwrap(), 4, "what was paid is not sampled again");
+    assert_eq!(worker.await.unwrap().unwrap(), 4, "what was rewarded is not sampled again");
     let ledger = Browser::new(&path.join("run/ledger.db"));
     for (step, expected_rewards) in [(0, "[1.0,0.0,0.5]"), (1, "[0.0,0.0,2.0]")] {
         let groups = ledger.whole_groups(step).unwrap();
@@ -314,7 +314,7 @@ async fn a_group_keeps_its_lease_while_a_program_looks_at_it() {
 }
 
 #[test]
-fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it_crashes() {
+fn groups_without_rewards_are_followed_by_others_whoever_answers_and_whenever_it_crashes() {
     // Only unanimous groups pass the band, so most have no reward signal.
     let set = ["rollout.refill=2", "vote.band_low=0.9"];
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -368,7 +368,7 @@ fn groups_that_pay_nobody_are_followed_by_others_whoever_answers_and_whenever_it
         assert_eq!(line["groups_refilled"].as_f64(), Some((groups.len() - 4) as f64));
         all += groups.len() - 4;
     }
-    assert!(all > 0, "every group pays");
+    assert!(all > 0, "every group has rewards");
 }
 
 #[test]

@@ -3,7 +3,7 @@
   'use strict';
   const { $, image, alone, element, percent, clicked } = Page;
   const client = Page.client('api/review', 'decisions');
-  const request = (action, patience) => client({ ...action, as_form: true, decisions: state?.decisions }, patience);
+  const request = (action, timeout) => client({ ...action, as_form: true, decisions: state?.decisions }, timeout);
   const MATCHES = 8;
   // Finishing reads the data again and labels every row.
   const FINISH_MS = 3600000;
@@ -98,8 +98,8 @@
     if (view === 'grid' && !keepsFocus) grid.focus();
   }
 
-  async function post(action, patience) {
-    const reply = await request(action, patience);
+  async function post(action, timeout) {
+    const reply = await request(action, timeout);
     if (reply.refused) throw form.showRefusal(reply.refused);
     if (Object.keys(action.answers ?? {}).length) form.keepDraft();
     state = reply;
@@ -107,7 +107,7 @@
   }
 
   const leave = (step) => form.mayLeave() && alone(step);
-  const send = (action, patience) => leave(() => post(action, patience));
+  const send = (action, timeout) => leave(() => post(action, timeout));
   const open = (next, wanted) => leave(() => show(next, wanted));
   const confirm = () => alone(() => post({ action: 'confirm', item: row.item, answers: form.read(), picked: view === 'picked' }));
   const decision = (answer) => ({ action: 'label', item: row.item, answer, picked: view === 'picked' });
@@ -159,7 +159,7 @@
     [...$('matches').children].forEach((item, i) => { item.ariaSelected = i === match; });
   }
 
-  // A new answer that may be a slip is not saved until the person has been asked, and has chosen it again.
+  // A new answer that may be a typo is not saved until the person has been asked, and has chosen it again.
   const choose = ({ answer, isNew, confirmed }) => alone(async () => {
     if (answer === undefined) return emptyBox();
     const { question, meant, is_listed } = isNew && !confirmed ? await request({ action: 'check', item: row.item, answer }) : {};

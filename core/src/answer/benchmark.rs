@@ -1,4 +1,11 @@
 //! The metrics of public benchmarks. They compare text as the benchmarks do, and use none of Quorum's own rules.
+//!
+//! - `vqa`, for VQAv2 and TextVQA, is min(1, matches / 3), averaged over leaving out each reference. Labels must list
+//!   all answers, with repeats. Case, punctuation, articles and number words are normalised on both sides.
+//! - `anls`, for DocVQA and InfographicVQA, is 1 minus the normalised edit distance to the nearest reference, or 0 if
+//!   that is below 0.5.
+//! - `relaxed`, for ChartQA, follows Pix2Struct. It accepts a number within 5 %, where `5%` is 0.05, or else the same
+//!   text in either case. "Yes." is not "yes".
 
 use super::pattern::{listed, pattern};
 

@@ -1,7 +1,67 @@
 //! Extracts final answers from responses (`extract`) and decides which of them are equivalent (`canonical`).
 //!
 //! Two answers are equivalent if their canonical keys are equal and their units do not contradict each other.
-//! A [`Grader`] reads both. What counts as the same, and why, is in `docs/answers.md`.
+//! A [`Grader`] reads both.
+//!
+//! # What counts as the same
+//!
+//! A vote does not depend on the order of the responses. There is no numerical tolerance, because tolerance is not
+//! transitive. Doubtful cases are kept apart: a false split costs a vote, but a false merge rewards a wrong answer.
+//!
+//! An expression's key comes from evaluating it at sample points in finite fields. Other answers, including any over
+//! 2,000 bytes or 600 tokens, are compared as text without spaces, case and articles.
+//!
+//! - Numbers: `2/4`, `0.5` and `5e-1` are equal. `0.333` is not `1/3`, but `0.\overline{3}` is.
+//! - Separators: `1,000` and `1{,}000` are 1000. Inside brackets, a comma separates items unless the next group starts
+//!   with 0.
+//! - Mixed numbers: `1 1/2` is 3/2, and `-1 1/2` is −3/2.
+//! - Measures: `2 hours 30 minutes` is a single answer whose parts are not converted.
+//! - Units: Units and counted nouns may be left out, and are not converted: `5 cm` equals `5` but not `5 m`, and `20%`
+//!   equals 20 rather than 0.2. In `5m`, the letter is a variable. A group with several units splits by unit, and a
+//!   bare `5` joins the most frequent one unless they tie.
+//! - Qualifiers: The words in `3 million`, `5 more` and `20 km north` are significant.
+//! - Variables: They may have either sign, except that common names for lengths are positive under a root: `√(a²)` is
+//!   `a`, but `√(x²)` is not `x`.
+//! - Lists: Bare lists and sets are unordered, while `(…)` and `[…]` are ordered. `\pm 2` is the list 2, −2, and
+//!   `x=1, y=2` is the point (1,2).
+//! - Equations: `x = 5` is 5, but `y = 2` is a line. Equations are equal up to a factor. The last side of a chain
+//!   counts, unless it follows `≈`.
+//! - Intervals: `x > 3` equals `(3,∞)`. Unions and intersections are evaluated.
+//! - Ratios: `1:2` is `1/2`, but `3:30` is a time and `10-20` is a range.
+//! - Words: Short strings such as `AB` and `xyz` are products, so `AB` equals `BA`. `BMW` and `XK42B` are text.
+//! - Matrices: Round and square brackets are equivalent. A row is not a column.
+//!
+//! Quorum does not solve nonlinear equations or inequalities, apply inverse trigonometric identities, evaluate floor
+//! brackets or convert number bases.
+//!
+//! # Everyday answers
+//!
+//! These are recognised before anything is computed. `vote.notation=common` reads only dates and telephone numbers. In
+//! each item, the examples after the slash are kept apart.
+//!
+//! - Dates: `2021-03-15`, `15 March 2021` / `3/4/1998` is neither in March nor in April.
+//! - Telephone numbers: `(555) 201-0144`, `555-201-0144`.
+//! - Yes and no: "Yes. It is red.", "是的", "yes" / "No parking", "No. 5".
+//! - Counts: "There are four apples.", "四个", `4` / "There are 4 or 5".
+//! - Scales: `45K`, `45,000` / `300 K`, `2k`.
+//! - Angles: `30°15'`, `30.25°`.
+//! - Lost backslashes: `frac{1}{2}`, `\frac{1}{2}`.
+//! - Several options: `**A** and **C**`, `A. red, C. blue` / `A or C`.
+//! - Initials: `J. Smith`, `J Smith` / `E. coli` is not option E.
+//!
+//! Initials are told from options by lists of common surnames, species and endings. A rare name such as `B. Okafor`
+//! matches the bare letter B, but never another name.
+//!
+//! # Short answers
+//!
+//! With `vote.notation=text`, answers are compared as words. Numbers keep their signs and decimal points, and the
+//! option "A" is not an article. Everyday answers and units are recognised, but `M` and `B` are scales only after a
+//! currency.
+//!
+//! # Multiple choice
+//!
+//! `b`, `(B) 12`, "Option B" and the text of option B are one vote. Options come from the row's choices, or else from
+//! lines such as `A. cat` in its question; `grade` and `vote` take `"choices": ["cat", "dog"]`.
 
 pub mod benchmark;
 mod choices;

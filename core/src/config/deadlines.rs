@@ -8,8 +8,8 @@ use crate::reward::RewardSource;
 const SLOWEST_WORKER: f64 = 100.0;
 const SLOWEST_LEARNER: f64 = 250.0;
 /// Minimum timeouts of a lease and of a step, in seconds.
-const LEAST_LEASE: f64 = 120.0;
-const LEAST_STEP: f64 = 1800.0;
+const MIN_LEASE: f64 = 120.0;
+const MIN_STEP: f64 = 1800.0;
 
 impl RunConfig {
     /// Seconds until an unanswered lease is given to another worker.
@@ -25,7 +25,7 @@ impl RunConfig {
         let answered = f64::from(answers) * (f64::from(longest) + judged);
         let evaluated = f64::from(self.eval.samples) * f64::from(self.eval_tokens());
         let tokens = f64::from(self.cluster.prompts_per_lease) * answered.max(evaluated);
-        set(self.cluster.lease_seconds).unwrap_or((tokens / SLOWEST_WORKER).max(LEAST_LEASE))
+        set(self.cluster.lease_seconds).unwrap_or((tokens / SLOWEST_WORKER).max(MIN_LEASE))
     }
 
     /// Seconds the learner may take for one step.
@@ -33,7 +33,7 @@ impl RunConfig {
         let rollout = &self.rollout;
         let trained = if rollout.train_size == 0 { rollout.group_size } else { rollout.train_size };
         let tokens = f64::from(rollout.prompts_per_step) * f64::from(trained) * f64::from(rollout.max_new_tokens);
-        set(self.cluster.step_seconds).unwrap_or((tokens / SLOWEST_LEARNER).max(LEAST_STEP))
+        set(self.cluster.step_seconds).unwrap_or((tokens / SLOWEST_LEARNER).max(MIN_STEP))
     }
 }
 

@@ -1,5 +1,8 @@
 //! The `[data]` keys for the layouts of published data sets.
 //! A preset overrides the defaults, and explicit keys override it. Nothing is downloaded.
+//!
+//! On the hub, these are hiyouga/geometry3k, leonardPKU/GEOQA_R1V_Train_8K, MMR1/MMR1-Math-RL-Data-v0,
+//! AI4Math/MathVista, AI4Math/MathVerse, MathLLMs/MathVision, We-Math/We-Math and luckychao/EMMA.
 
 use toml::{Table, Value};
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 /// Stands for the start model in `teacher.weights`.
 const START: &str = "start";
 /// Maximum number of voters, since every voter's answers are stored with every row.
-const MOST: usize = 16;
+const MAX_VOTERS: usize = 16;
 
 /// One voter of a run.
 #[derive(Debug, Clone, PartialEq)]
@@ -90,8 +90,8 @@ impl Voter {
             }
             all.push(Self { source: source.clone(), name, is_start, weight: None });
         }
-        if all.len() > MOST {
-            return Err(format!("there are {} voters; give at most {MOST}", all.len()));
+        if all.len() > MAX_VOTERS {
+            return Err(format!("there are {} voters; give at most {MAX_VOTERS}", all.len()));
         }
         config.teacher.weights.iter().try_for_each(|setting| set_weight(&mut all, setting))?;
         let sum: f32 = all.iter().filter_map(|voter| voter.weight).sum();

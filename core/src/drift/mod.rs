@@ -5,6 +5,11 @@
 //! overturn them. So a policy that has lost many of them has become worse. Keeping them does not show a gain.
 //!
 //! `schedule` says what is asked and when, `log` compares the answers, and this file judges the results. Pure.
+//!
+//! Half of the start model's 16 votes use the run's views. There are up to 16 checks in a run. A check warns if 20% or
+//! more of the clear answers are lost, and more than chance explains. With free text, or in a run of fewer than 64
+//! prompts, the check cannot tell. Runs that learn from labels, programs, other models or the pool are not checked,
+//! because they may rightly change clear answers.
 
 mod log;
 mod schedule;
@@ -157,7 +162,7 @@ impl Drift {
         })
     }
 
-    /// The check that speaks against the checkpoint of `step`: the first at or after it, or else the last one.
+    /// The check that counts against the checkpoint of `step`: the first at or after it, or else the last one.
     pub fn find_drift_near(&self, step: u64) -> Option<DriftCheck> {
         let nearest = self.checks.iter().find(|check| check.step >= step).or(self.checks.last())?;
         (nearest.has_drifted() && step > self.good_step).then_some(*nearest)

@@ -5,9 +5,9 @@ use crate::pool::{MIN_KAPPA, MIN_ROWS, sameness, summed};
 use std::ops::Range;
 
 /// Cap on a voter's estimated reliability, which keeps its weight finite.
-const MOST_RELIABLE: f64 = 0.98;
+const MAX_RELIABILITY: f64 = 0.98;
 /// Floor on chance agreement, which applies even if answers never recur.
-const LEAST_CHANCE: f64 = 0.01;
+const MIN_CHANCE: f64 = 0.01;
 /// Agreement that exceeds chance by no more than this is a rounding error.
 const ROUNDING_ERROR: f64 = 1e-9;
 /// Two voters look like copies if their kappa exceeds each one's kappa with a third voter by this much.
@@ -172,7 +172,7 @@ impl Pairs {
         let partners = Vec::from_iter(self.voters().filter(|&other| self.kappa(voter, other) > 0.0));
         let reliability = self.estimate_reliability(voter, &partners)?;
         let pairs = partners.iter().filter_map(|&partner| self.table[voter][partner]);
-        let chance = mean(pairs.map(|pair| pair.chance))?.max(LEAST_CHANCE);
+        let chance = mean(pairs.map(|pair| pair.chance))?.max(MIN_CHANCE);
         Some((reliability / ((1.0 - reliability) * chance)).ln_1p())
     }
 
@@ -192,7 +192,7 @@ impl Pairs {
             }
         }
         let mean_square = mean(squares.into_iter())?;
-        Some(mean_square.sqrt().min(MOST_RELIABLE))
+        Some(mean_square.sqrt().min(MAX_RELIABILITY))
     }
 }
 

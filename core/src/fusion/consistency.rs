@@ -10,7 +10,7 @@ const NEIGHBOURS: usize = 5;
 /// Weak voters are confidently wrong, so the weight must fall steeply.
 const POWER: i32 = 6;
 /// Cap on a voter's consistency, which keeps its odds finite.
-const MOST_CONSISTENT: f64 = 0.98;
+const MAX_CONSISTENCY: f64 = 0.98;
 /// Keeps a divisor above 0 for a constant voter, which cannot exceed chance.
 const MIN_HEADROOM: f64 = 1e-9;
 /// A partial voter answers less than this share of the rows.
@@ -251,6 +251,6 @@ impl Consistency<'_> {
 }
 
 fn odds(share: f64) -> f64 {
-    let capped = share.min(MOST_CONSISTENT);
+    let capped = share.min(MAX_CONSISTENCY);
     capped / (1.0 - capped)
 }

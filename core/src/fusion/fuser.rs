@@ -8,8 +8,8 @@ use crate::config::PoolSection;
 
 /// The least weight and trust of a voter whose share was not set by hand, so that a row that only it answers has a
 /// label.
-const LEAST_WEIGHT: f32 = 1e-12;
-const LEAST_TRUST: f32 = 0.01;
+const MIN_WEIGHT: f32 = 1e-12;
+const MIN_TRUST: f32 = 0.01;
 
 /// Fuses the rows of one question.
 pub struct Fuser {
@@ -114,8 +114,8 @@ impl Guards {
         let has_rest = fixed.iter().flatten().sum::<f32>() < 1.0;
         let mut guards = Self { weights: weighing.weights.clone(), trust: vec![1.0; fixed.len()], overruled };
         for voter in (0..fixed.len()).filter(|&voter| has_rest && fixed[voter].is_none()) {
-            guards.weights[voter] = guards.weights[voter].max(LEAST_WEIGHT);
-            guards.trust[voter] = (merits[voter] / best).clamp(LEAST_TRUST, 1.0);
+            guards.weights[voter] = guards.weights[voter].max(MIN_WEIGHT);
+            guards.trust[voter] = (merits[voter] / best).clamp(MIN_TRUST, 1.0);
         }
         guards
     }

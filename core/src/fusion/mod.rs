@@ -3,6 +3,24 @@
 //!
 //! Agreement alone cannot show which of two voters is better, so the primary evidence is how often a voter gives
 //! similar images the same answer. If images give no clear signal, the vote stays close to a plain majority.
+//!
+//! # Weights
+//!
+//! A voter's consistency c is its agreement with itself on the five most similar images, corrected for chance. It is
+//! measured with the image features of every local voter. The weight is (c / (1 − c))⁶, so a random or constant voter
+//! gets next to none. In a small pool, the more confident of two local models gets a head start. Among n voters that
+//! agree beyond chance, these weights apply only if n is at most 2, or if the leader's odds are n times those of the
+//! next. If one voter tells answers apart that another lumps together, the finer voter decides between them, provided
+//! that similar images bear it out.
+//!
+//! Otherwise every voter has one vote. It has less if Cohen's κ with each other voter is below 0.2 by two standard
+//! errors. A voter that agrees more with the others gets slightly more weight, which is enough to break a tie but never
+//! to overturn a majority. That agreement is a mean over the half of the others that it agrees with least, so that
+//! copies do not support each other. A voter that names one answer and skips the other rows keeps a whole vote here,
+//! and agreement then breaks no ties. Confidences break ties too, but those of a voter that agrees with no other beyond
+//! chance, in ten or more rows, are first scaled down, until its answers lead by no more than the least confident
+//! voter's on average. A hash of the row breaks any remaining tie. If a majority or the closest text wins with the
+//! smaller share, it takes the largest share as its confidence.
 
 mod agreement;
 mod consistency;

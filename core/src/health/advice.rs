@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_that_holds_and_the_reward_that_is_paid_are_named() {
+    fn the_limit_that_holds_and_the_reward_in_use_are_named() {
         assert!(too_few(&with(&[])).1.contains("vote.min_answered"));
         assert!(too_few(&with(&["vote.min_votes=6"])).1.contains("vote.min_votes"));
         assert!(!no_signal(&with(&[])).1.contains("labels"));

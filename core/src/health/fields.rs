@@ -24,8 +24,8 @@ const SMALLEST_NOTABLE_CHANGE: f64 = 0.05;
 const GRAVE_CHANGE: f64 = 0.3;
 const NOTABLE_LOSS_OF_FORMAT: f64 = 0.05;
 /// Fewer steps do not show how much a share varies.
-const FEWEST_STEPS: f64 = 4.0;
-const MOST_NAMED: usize = 8;
+const MIN_STEPS: f64 = 4.0;
+const MAX_NAMED: usize = 8;
 
 /// One step's shares by field, under their names in metrics.jsonl.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -61,7 +61,7 @@ impl MeasuredShare {
     /// The variance of the mean, from the scatter of the steps. It is raised for a small sample, so that three standard
     /// errors are about as rare as Student's t makes them.
     fn estimate_variance(self) -> f64 {
-        if self.steps < FEWEST_STEPS {
+        if self.steps < MIN_STEPS {
             return f64::INFINITY;
         }
         let degrees_of_freedom = self.steps - 1.0;
@@ -150,10 +150,10 @@ pub(super) fn judge(head: &[Point], tail: &[Point], fields: &[FieldShares], foun
             }
         }
         changed.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
-        let named = Vec::from_iter(changed.iter().take(MOST_NAMED).map(|(_, text)| text.as_str()));
+        let named = Vec::from_iter(changed.iter().take(MAX_NAMED).map(|(_, text)| text.as_str()));
         let mut text = format!("{} {}", rule.finding, named.join(", "));
-        if changed.len() > MOST_NAMED {
-            text += &format!(" and {}", count((changed.len() - MOST_NAMED) as u64, "other field"));
+        if changed.len() > MAX_NAMED {
+            text += &format!(" and {}", count((changed.len() - MAX_NAMED) as u64, "other field"));
         }
         found.add(rule.id, changed.first().map(|(level, _)| *level), SLOWER, text);
     }

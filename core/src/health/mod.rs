@@ -268,7 +268,7 @@ pub fn assess_with_fields(points: &[Point], fields: &[FieldShares], probes: &[Pr
     let rollbacks = rollback::Rollbacks::from_points(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();
     let fields = fields.get(rollbacks.since() as usize..).unwrap_or_default();
-    let mut health = assess_stretch(since, fields, &rollbacks.standing(probes), config);
+    let mut health = assess_steps(since, fields, &rollbacks.standing(probes), config);
     if let Some(last) = rollbacks.all().last() {
         health.line += &format!(" (since step {} rolled back to version {})", last.steps.end, last.to);
     }
@@ -276,7 +276,7 @@ pub fn assess_with_fields(points: &[Point], fields: &[FieldShares], probes: &[Pr
 }
 
 /// Assesses a sequence of steps that contains no rollback.
-fn assess_stretch(points: &[Point], fields: &[FieldShares], probes: &[Probe], config: &RunConfig) -> Health {
+fn assess_steps(points: &[Point], fields: &[FieldShares], probes: &[Probe], config: &RunConfig) -> Health {
     if points.is_empty() {
         return Health { line: "no step is done yet".into(), ..Health::default() };
     }

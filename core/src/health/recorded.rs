@@ -47,7 +47,7 @@ pub(super) struct DocumentedRun {
     pub level: Level,
 }
 
-/// The runs of docs/watching-a-run.md, as their charts show them.
+/// The runs of docs/training/monitoring.md, as their charts show them.
 pub(super) fn documented() -> [DocumentedRun; 4] {
     let default = curve(&[
         (0, votes(128.0, [0.74, 0.65, 0.27, 0.24, 0.12], 0.05, Some(0.0))),

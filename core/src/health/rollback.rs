@@ -1,5 +1,7 @@
 //! Rollbacks to a good checkpoint. Versions only increase (INV-4), so a rollback is a step that trains nothing and
 //! yields an earlier version's weights.
+//!
+//! Rollback does not work with `run.mirror` or `teacher.every`.
 
 use super::point::{Point, Probe};
 use crate::config::RunConfig;

@@ -6,7 +6,7 @@ use super::point::{Point, Probe, anchor_retention, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::{FAR, STANDING};
-use super::{Level, Reason, SPREAD, assess_stretch, ends, is_early, window};
+use super::{Level, Reason, SPREAD, assess_steps, ends, is_early, window};
 use crate::config::RunConfig;
 
 /// Rules that can report a run as collapsing or failing.
@@ -105,7 +105,7 @@ impl Sentinel {
             self.reason = None;
             return;
         }
-        let reasons = assess_stretch(points, &self.fields, &self.rollbacks.standing(probes), config).reasons;
+        let reasons = assess_steps(points, &self.fields, &self.rollbacks.standing(probes), config).reasons;
         let turned = fell(&mut self.best, tail) || reasons.iter().any(|r| TURNS.contains(&r.rule));
         self.reason = reasons.into_iter().find(|r| r.level >= Level::Collapsing && lasts(r.rule, &point));
         self.held = if self.reason.is_some() { self.held.saturating_add(1) } else { 0 };
@@ -146,7 +146,7 @@ impl Sentinel {
     /// Whether the run is failing by a rule that already fired at its first step, so that a rollback would not help.
     pub fn incurable(&self, config: &RunConfig) -> bool {
         let Some(reason) = self.reason.as_ref().filter(|r| r.level == Level::Failing) else { return false };
-        let first = assess_stretch(self.points.get(..1).unwrap_or_default(), &[], &[], config).reasons;
+        let first = assess_steps(self.points.get(..1).unwrap_or_default(), &[], &[], config).reasons;
         // The agreement band may drop most groups even in a healthy run.
         first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }

@@ -7,7 +7,7 @@ use super::{ENOUGH, Level, Reasons, SPREAD, advice, level, percent};
 use crate::config::RunConfig;
 
 /// More than this share is "most".
-const MOST: f64 = 0.5;
+const MAX_SHARE: f64 = 0.5;
 /// Share of groups that counts as all of them.
 const NEARLY_ALL: f64 = 0.95;
 /// Length in tokens up to which a response counts as empty: little more than the stop token.
@@ -38,7 +38,7 @@ fn with_observation(seen: &str, (keys, advice): Remedy) -> Remedy {
 /// half.
 fn most(recent: &[Point], share: f64) -> Option<Level> {
     let error = SPREAD / groups(recent).max(1.0).sqrt();
-    level(Level::Failing, share - error > MOST, share > MOST)
+    level(Level::Failing, share - error > MAX_SHARE, share > MAX_SHARE)
 }
 
 fn no_question(recent: &[Point], found: &mut Reasons) {
@@ -49,7 +49,7 @@ fn no_question(recent: &[Point], found: &mut Reasons) {
         percent(blank)
     );
     let keys = &["data.question_column", "data.template"];
-    found.add("no_question", level(Level::Failing, blank >= MOST, false), keys, text);
+    found.add("no_question", level(Level::Failing, blank >= MAX_SHARE, false), keys, text);
 }
 
 fn skipped_prompts(recent: &[Point], found: &mut Reasons) {
@@ -59,7 +59,7 @@ fn skipped_prompts(recent: &[Point], found: &mut Reasons) {
         "{} of the prompts could not be answered and were skipped; set-aside.jsonl says why, one line each",
         percent(of)
     );
-    found.add("set_aside", level(Level::Failing, skipped > 0.0 && of >= MOST, false), &["data.train"], text);
+    found.add("set_aside", level(Level::Failing, skipped > 0.0 && of >= MAX_SHARE, false), &["data.train"], text);
 }
 
 fn missing(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
@@ -158,7 +158,7 @@ fn scattered(recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     let answered = mean(recent, |p| p.answered).unwrap_or(0.0);
     // Skip groups of two, which are always scattered or unanimous, and runs in which missing answers explain the low
     // agreement.
-    if size < 3.0 || answered <= MOST {
+    if size < 3.0 || answered <= MAX_SHARE {
         return;
     }
     let votes = agreement * size;

@@ -237,7 +237,7 @@ fn what_cannot_learn_is_a_failure_from_the_first_step_on() {
             "data.train",
         ),
         always(
-            "never paid differently",
+            "never rewarded differently",
             with(json!({"groups_used": 0.0, "groups_dropped": 0.0})),
             Failing,
             "nothing_learned",

@@ -3,6 +3,11 @@
 //! Most neighbours of a rare answer's image show something else, and some answers do not show in the features at all.
 //! So the guarded step changes a label only on clear evidence. Other disagreement lowers the row's confidence, which
 //! brings it forward in a review.
+//!
+//! Two images are as similar as the cosine of their mean image tokens, centred over the pool. A row keeps at least half
+//! of the weight when it is averaged with its neighbours. They change its label only if that leads by less than 0.5,
+//! most of them give one other answer, and similar images agree well throughout the pool (Cohen's κ of 0.4). Above
+//! 8,192 rows, neighbours are searched within blocks of consecutive rows.
 
 use super::{Alone, Distribution, MIN_KAPPA, Nearest, Row, find_probability, leader, sameness, summed};
 use std::collections::BTreeMap;
@@ -41,7 +46,7 @@ fn mix(rows: &[Distribution], row: usize, near: &[(usize, f32)], weight: f64) ->
     Vec::from_iter(summed(std::iter::once((row, own)).chain(others).flat_map(weighted)))
 }
 
-/// Averages every row with the neighbours that can speak for it, and leaves only those in `nearest`.
+/// Averages every row with the neighbours that are evidence about it, and leaves only those in `nearest`.
 pub(super) fn average_guarded(rows: &[Distribution], nearest: &mut Vec<Nearest>) -> Vec<Distribution> {
     let clusters = Clusters::measure(rows, nearest);
     let counted = Vec::from_iter((0..rows.len()).map(|row| clusters.choose_neighbours(row)));

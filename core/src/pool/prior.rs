@@ -4,6 +4,13 @@
 //! fixes the first case but creates false labels in the second. Similar rows distinguish the two: a bias puts the
 //! decision boundary inside a cluster of similar rows, and a good correction moves it into a gap, whereas boosting an
 //! absent answer splits a cluster.
+//!
+//! Each answer's probability is divided by its mean over the pool, raised to the power `pool.prior`. That mean has a
+//! floor of a quarter of a typical answer's, so that an answer which never occurs is not blown up. `pool.rules=1`
+//! always corrects and has no floor, which gains more if the model is weak and every listed answer is common.
+//!
+//! The correction applies only if local models' scores decide most of the vote, and if it makes similar rows agree
+//! clearly more.
 
 use super::{BLOCK, Distribution, Features, Nearest, QuestionRows, Row, find_probability, leader, nearest, sameness};
 use crate::config::PoolSection;

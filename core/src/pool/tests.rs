@@ -197,7 +197,7 @@ fn large_clusters() -> Vec<Row> {
 }
 
 #[test]
-fn guarded_neighbours_mend_an_unsure_row_and_only_cast_doubt_on_a_sure_one() {
+fn guarded_neighbours_fix_an_unsure_row_and_only_cast_doubt_on_a_sure_one() {
     let mut rows = large_clusters();
     rows[5].answers = vec![(1, 0.6), (0, 0.4)];
     rows[20].answers = vec![(1, 0.8), (0, 0.2)];

@@ -1,7 +1,7 @@
 //! Rewards 1 for a response to the original prompt, and 0 for one to augmented images (`[view]`) or a paraphrase
 //! (`data.paraphrases`). STIC (2405.19716) learns descriptions from preferences between the two. The vote is not used.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "clear_view",

@@ -1,6 +1,6 @@
 //! Rewards from the user's program, `rollout.reward_command`. The coordinator runs it; this module bounds its output.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 use crate::vote::VoteRecord;
 
 pub(super) static RULE: Rule = Rule {

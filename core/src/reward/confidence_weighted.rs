@@ -1,7 +1,7 @@
 //! Rewards 1 for the answer with the highest total confidence (weighted self-consistency).
 //! Ties go to the first cluster.
 
-use super::{Rewards, Pool, Rule, sum};
+use super::{Pool, Rewards, Rule, sum};
 
 pub(super) static RULE: Rule = Rule {
     name: "confidence_weighted",
@@ -18,7 +18,7 @@ pub(super) static RULE: Rule = Rule {
 };
 
 fn assign(pool: &Pool, rewards: &mut Rewards) {
-    let weight = |samples: &[u32]| sum(samples.iter().map(|&i| pool.certainty(i).exp()));
+    let weight = |samples: &[u32]| sum(samples.iter().map(|&i| pool.mean_logprob(i).exp()));
     let weighed = pool.record.clusters.iter().map(|cluster| (weight(&cluster.samples), cluster));
     let most = weighed.reduce(|best, next| if next.0 > best.0 { next } else { best });
     if let Some((_, cluster)) = most {

@@ -1,7 +1,7 @@
 //! Cross-view votes, as in Co-rewarding: responses to one half of the augmentations are rewarded by the majority of the
 //! other half, so an error is rewarded only if it recurs under other augmentations.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "cross_view",

@@ -1,7 +1,7 @@
 //! A confidence-only baseline: each response with an answer is rewarded with the geometric mean probability of its
 //! tokens.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "entropy",
@@ -19,6 +19,6 @@ pub(super) static RULE: Rule = Rule {
 
 fn assign(pool: &Pool, rewards: &mut Rewards) {
     for &i in pool.record.clusters.iter().flat_map(|cluster| &cluster.samples) {
-        rewards.assign(&[i], pool.certainty(i).exp() as f32);
+        rewards.assign(&[i], pool.mean_logprob(i).exp() as f32);
     }
 }

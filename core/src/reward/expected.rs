@@ -2,7 +2,7 @@
 //! contexts, i.e. halves of the group that include it. Set `objective.scale_advantages` as for any reward: the learner
 //! centres and scales once more.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "expected",

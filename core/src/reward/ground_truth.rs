@@ -1,6 +1,6 @@
 //! A supervised baseline: rewards 1 for an answer that matches the label. Without a label, all rewards are 0.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "ground_truth",

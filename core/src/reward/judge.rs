@@ -1,7 +1,7 @@
 //! Rewards each response with the policy's own score for it, as a share of the maximum (SRLM, 2401.10020).
 //! The vote is not used.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "judge",

@@ -1,6 +1,6 @@
-//! The method's reward: 1 for the majority answer.
+//! MM-UPT's reward. A response gets 1 if it gives the majority answer, and 0 otherwise.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "majority",
@@ -17,6 +17,6 @@ pub(super) static RULE: Rule = Rule {
 
 fn assign(pool: &Pool, rewards: &mut Rewards) {
     if let Some(key) = &pool.votes.majority {
-        rewards.assign(pool.answering(key), 1.0);
+        rewards.assign(pool.find_responses(key), 1.0);
     }
 }

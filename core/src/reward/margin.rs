@@ -2,7 +2,7 @@
 //! low-confidence answers. With vote share p and per-token entropy H (estimated as −mean log-prob), the reward is a +
 //! (p − τ) − 0.1 (H − mean H).
 
-use super::{Rewards, Pool, Rule, sum};
+use super::{Pool, Rewards, Rule, sum};
 
 pub(super) static RULE: Rule = Rule {
     name: "margin",
@@ -25,7 +25,7 @@ const DOUBT: f64 = 0.1;
 
 fn assign(pool: &Pool, rewards: &mut Rewards) {
     let n = pool.responses.len().max(1) as f64;
-    let entropy = |i: u32| -pool.certainty(i);
+    let entropy = |i: u32| -pool.mean_logprob(i);
     let mean = sum((0..pool.responses.len() as u32).map(entropy)) / n;
     let share = |i: usize| pool.record.clusters.get(i).map_or(0.0, |c| c.samples.len() as f64 / n);
     // Compare in f32, as the record stores them, so that 4 of 10 reach a threshold of 0.4.

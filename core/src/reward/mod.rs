@@ -1,121 +1,161 @@
-//! Rewards for a group's samples, given the vote.
-//! Each reward has its own file and one line here. A missing answer never gets more than 0 (INV-9), except from
-//! the user's Python functions.
+//! Turns a group's vote into one reward for each response. MM-UPT's reward is in `majority.rs`, and each other choice
+//! of `rollout.reward` has a file like it.
+//!
+//! A response without an answer never gets more than 0 (INV-9), except from the user's Python functions.
+
+mod clear_view;
+mod command;
+mod confidence_weighted;
+mod cross_view;
+mod entropy;
+mod expected;
+mod function;
+mod ground_truth;
+mod judge;
+mod majority;
+mod margin;
+mod novelty;
+mod random;
+mod self_certainty;
+mod soft;
+
+pub use command::bounded;
+#[doc(hidden)]
+pub use function::RewardFunction;
 
 use crate::types::Completion;
 use crate::vote::{VoteRecord, VoteRule};
 use serde::{Deserialize, Serialize};
 
-/// Declares the choices of `rollout.reward`: a variant of the configuration's enum, and the module of its [`Rule`].
-macro_rules! rewards {
-    ($(#[$attribute:meta])* pub enum $name:ident { $($(#[$note:meta])* $variant:ident: $file:ident,)* }) => {
-        $(mod $file;)*
-
-        $(#[$attribute])*
-        pub enum $name { $($(#[$note])* $variant,)* }
-
-        impl $name {
-            /// Every reward.
-            pub const ALL: &[Self] = &[$(Self::$variant,)*];
-
-            /// The properties of this reward.
-            pub fn rule(self) -> &'static Rule {
-                match self { $(Self::$variant => &$file::RULE,)* }
-            }
-        }
-    };
-}
-
-rewards! {
 /// Where rewards come from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RewardSource {
     /// 1 for the majority answer, 0 otherwise.
     #[default]
-    Majority: majority,
+    Majority,
     /// The share of the group with the same answer, to the power of `vote.soft_power`.
-    Soft: soft,
+    Soft,
     /// 1 for the answer with the highest total confidence (geometric mean token probability).
-    ConfidenceWeighted: confidence_weighted,
+    ConfidenceWeighted,
     /// SCRL: rewards only a clear majority (`vote.margin_share`, `vote.margin_lead`); otherwise penalises rare (below
     /// 12.5 %), low-confidence answers.
-    Margin: margin,
+    Margin,
     /// GMAE: a response's mean advantage over votes with different halves of the group.
-    Expected: expected,
+    Expected,
     /// 1 for the majority answer of the other half of the views, 0 otherwise.
-    CrossView: cross_view,
+    CrossView,
     /// EVOL-RL: 0.5 to 1 for the majority and -1 to -0.5 for the rest, higher for unusual wording.
-    Novelty: novelty,
+    Novelty,
     /// SRLM: the policy scores its own responses (`[judge]`).
-    Judge: judge,
+    Judge,
     /// STIC: 1 for responses to the original images, 0 for responses to augmented ones.
     /// DPO compares them as if all had the original prompt.
-    ClearView: clear_view,
+    ClearView,
     /// Intuitor: divergence of the token distributions from uniform, in nats. Rewards confidence, not correctness.
-    SelfCertainty: self_certainty,
+    SelfCertainty,
     /// Geometric mean token probability, whatever the answer (baseline).
-    Entropy: entropy,
+    Entropy,
     /// 1 for matching the label (supervised baseline).
-    GroundTruth: ground_truth,
+    GroundTruth,
     /// A coin flip for each response with an answer (control).
-    Random: random,
+    Random,
     /// The output of `rollout.reward_command`.
-    Command: command,
+    Command,
     /// The weighted sum of the Python functions in `rollout.reward_functions`.
-    Function: function,
-}
+    Function,
 }
 
-pub use command::bounded;
-#[doc(hidden)]
-pub use function::RewardFunction;
+impl RewardSource {
+    /// Every reward.
+    pub const ALL: &[Self] = &[
+        Self::Majority,
+        Self::Soft,
+        Self::ConfidenceWeighted,
+        Self::Margin,
+        Self::Expected,
+        Self::CrossView,
+        Self::Novelty,
+        Self::Judge,
+        Self::ClearView,
+        Self::SelfCertainty,
+        Self::Entropy,
+        Self::GroundTruth,
+        Self::Random,
+        Self::Command,
+        Self::Function,
+    ];
+
+    /// Returns the properties of this reward.
+    pub fn rule(self) -> &'static Rule {
+        match self {
+            Self::Majority => &majority::RULE,
+            Self::Soft => &soft::RULE,
+            Self::ConfidenceWeighted => &confidence_weighted::RULE,
+            Self::Margin => &margin::RULE,
+            Self::Expected => &expected::RULE,
+            Self::CrossView => &cross_view::RULE,
+            Self::Novelty => &novelty::RULE,
+            Self::Judge => &judge::RULE,
+            Self::ClearView => &clear_view::RULE,
+            Self::SelfCertainty => &self_certainty::RULE,
+            Self::Entropy => &entropy::RULE,
+            Self::GroundTruth => &ground_truth::RULE,
+            Self::Random => &random::RULE,
+            Self::Command => &command::RULE,
+            Self::Function => &function::RULE,
+        }
+    }
+}
 
 /// The properties of a reward, so that callers need not match on its source.
 #[derive(Debug)]
 pub struct Rule {
-    /// As in the configuration and in metric labels.
+    /// The reward's name in the configuration and in the labels of metrics.
     pub name: &'static str,
-    /// Needs the group's own per-sample votes; a teacher's vote is not enough.
+    /// The reward needs the vote of the group itself, and cannot use a teacher's.
     pub own_votes: bool,
-    /// Compares the answers to different augmentations of the images.
+    /// The reward compares the answers to different augmentations of the images.
     pub needs_views: bool,
-    /// Compares with reference answers, which the training data must have.
+    /// The reward compares with reference answers, which the training data must have.
     pub needs_labels: bool,
-    /// Depends on the vote, so a group whose vote has no winner is dropped.
+    /// The reward depends on the vote, so a group whose vote has no winner is dropped.
     pub by_vote: bool,
-    /// Reads the responses' texts or log-probs, not just their answers.
+    /// The reward reads the responses' texts or log-probs, not just their answers.
     pub reads_responses: bool,
     /// The maximum score, if the policy scores each response right after sampling it ([`Completion::judged`]).
     pub judged: Option<f32>,
-    /// Prefers one augmentation to another: responses are compared across augmentations, as if all had the original
-    /// prompt.
+    /// The reward prefers one augmentation to another. Responses are then compared across augmentations, as if all had
+    /// the original prompt.
     pub between_views: bool,
-    /// Text for model cards that describes how samples were rewarded.
+    /// Completes the sentence of a model card that says how responses were rewarded.
     pub paid: &'static str,
+    /// Computes the rewards, which all start at 0.
     assign: fn(&Pool, &mut Rewards),
 }
 
 /// A group's responses and votes, from which rewards are computed.
 #[derive(Debug)]
 pub struct Pool<'a> {
+    /// The group's own vote.
     pub record: &'a VoteRecord,
-    /// The vote that determines rewards: the group's own, or a teacher's.
+    /// The vote that decides the rewards. It is a teacher's if there is a teacher, and otherwise the group's own.
     pub votes: &'a VoteRecord,
     pub rule: &'a VoteRule,
-    /// The reference answer, if the record has one.
+    /// The reference answer, if the row has one.
     pub label: Option<&'a str>,
     /// The group's responses, one per sample.
     pub responses: &'a [Completion],
 }
 
 impl Pool<'_> {
-    /// The group's samples whose answer matches cluster `key` of `votes`.
-    /// A teacher's vote may have split that answer by different units.
-    fn answering(&self, key: &str) -> &[u32] {
-        let Some(target) = self.votes.clusters.iter().find(|c| c.key == key).map(|c| c.answer()) else { return &[] };
-        let matching = self.record.clusters.iter().filter(|c| c.answer().matches(&target));
-        matching.min_by_key(|c| c.unit != target.unit).map_or(&[], |c| &c.samples)
+    /// Returns the indices of the group's responses that give the answer of the cluster `key` in `votes`.
+    fn find_responses(&self, key: &str) -> &[u32] {
+        let Some(wanted) = self.votes.clusters.iter().find(|cluster| cluster.key == key) else { return &[] };
+        let wanted = wanted.answer();
+        // If `votes` is a teacher's, the group may have that answer with several units. The same unit is preferred.
+        let matching = self.record.clusters.iter().filter(|cluster| cluster.answer().matches(&wanted));
+        matching.min_by_key(|cluster| cluster.unit != wanted.unit).map_or(&[], |cluster| &cluster.samples)
     }
 
     /// Rewards each response that has an answer with the policy's own score for it.
@@ -126,8 +166,8 @@ impl Pool<'_> {
         }
     }
 
-    /// Mean log-prob of a response's tokens, in nats.
-    fn certainty(&self, sample: u32) -> f64 {
+    /// Returns the mean log-prob of a response's tokens, in nats.
+    fn mean_logprob(&self, sample: u32) -> f64 {
         self.responses.get(sample as usize).map_or(0.0, Completion::mean_logprob)
     }
 }

@@ -2,7 +2,7 @@
 //! responses worded least like the rest of the group score highest. Similarity is the cosine of word-bigram counts (the
 //! paper uses embeddings).
 
-use super::{Rewards, Pool, Rule, sum};
+use super::{Pool, Rewards, Rule, sum};
 use std::collections::HashMap;
 
 pub(super) static RULE: Rule = Rule {
@@ -23,7 +23,7 @@ fn assign(pool: &Pool, rewards: &mut Rewards) {
     let Some(majority) = &pool.votes.majority else { return };
     rewards.amounts.fill(-1.0);
     let bags: Vec<Bag> = pool.responses.iter().map(|r| Bag::from_text(&r.text)).collect();
-    let winners = pool.answering(majority);
+    let winners = pool.find_responses(majority);
     let others: Vec<u32> =
         pool.record.clusters.iter().filter(|c| c.samples != winners).flat_map(|c| c.samples.clone()).collect();
     for (part, low) in [(winners, 0.5), (&others[..], -1.0)] {

@@ -1,7 +1,7 @@
 //! A control: rewards each sample that has an answer by a fair coin flip, so any gain from training is not due to the
 //! reward.
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "random",

@@ -1,7 +1,7 @@
 //! Rewards confidence regardless of the answer: the mean of KL(uniform ‖ policy) over a response's tokens, in nats
 //! (self-certainty, 2502.18581; the only reward of Intuitor, 2505.19590).
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "self_certainty",

@@ -1,6 +1,6 @@
 //! Rewards each answer with p^γ, where p is its share of the votes (EvoLMM, 2511.16672; γ is `vote.soft_power`).
 
-use super::{Rewards, Pool, Rule};
+use super::{Pool, Rewards, Rule};
 
 pub(super) static RULE: Rule = Rule {
     name: "soft",
@@ -23,6 +23,6 @@ fn assign(pool: &Pool, rewards: &mut Rewards) {
     // clusters.
     for cluster in pool.votes.clusters.iter().rev() {
         let share = cluster.samples.len() as f64 / f64::from(pool.votes.pool());
-        rewards.assign(pool.answering(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
+        rewards.assign(pool.find_responses(&cluster.key), share.powf(pool.rule.soft_power.into()) as f32);
     }
 }

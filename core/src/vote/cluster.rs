@@ -11,7 +11,7 @@ pub struct Cluster {
     pub key: String,
     /// The shortest (then alphabetically first) way the answer was written.
     pub example: String,
-    /// Indices into the pool, ascending.
+    /// The indices of its responses in the group, in ascending order.
     pub samples: Vec<u32>,
     /// The [`Answer::unit`] of the samples that state a unit.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -44,13 +44,13 @@ fn digest_with(settings: &[&str]) -> String {
 }
 
 #[test]
-fn a_run_that_a_program_pays_can_go_on_with_another() {
-    let with_program = digest_with(&["rollout.reward=command", "rollout.reward_command=./pay"]);
+fn a_run_can_resume_with_another_reward_program() {
+    let with_program = digest_with(&["rollout.reward=command", "rollout.reward_command=./reward"]);
     assert_eq!(
         with_program,
-        digest_with(&["rollout.reward=command", "rollout.reward_command=./pay -v", "rollout.reward_seconds=5"])
+        digest_with(&["rollout.reward=command", "rollout.reward_command=./reward -v", "rollout.reward_seconds=5"])
     );
-    assert_ne!(with_program, digest_with(&[]), "who pays matters");
+    assert_ne!(with_program, digest_with(&[]), "the source of the rewards matters");
     let read = digest_with(&["vote.extract_command=./read"]);
     assert_eq!(read, digest_with(&["vote.extract_command=./read -v"]));
     assert_ne!(read, digest_with(&[]), "who reads matters");

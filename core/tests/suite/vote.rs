@@ -63,7 +63,7 @@ fn equivalent_answers_are_counted_together() {
 }
 
 #[test]
-fn a_missing_answer_neither_wins_nor_is_paid() {
+fn a_missing_answer_neither_wins_nor_is_rewarded() {
     let rule = VoteRule { min_answered: 0.0, ..VoteRule::default() };
     for source in RewardSource::ALL.iter().copied() {
         let (record, rewarded) = vote_and_reward(&["-", "-", "-", "-", "", " ", "4", "4"], &rule, source, Some(""));
@@ -106,7 +106,7 @@ fn every_outcome_has_its_rule() {
 }
 
 #[test]
-fn each_source_pays_by_its_own_rule() {
+fn each_source_rewards_by_its_own_rule() {
     let rule = VoteRule::default();
     let answers = ["7", "7.0", "8", "-"];
     assert_eq!(vote_and_reward(&answers, &rule, RewardSource::Soft, None).1, [0.5, 0.5, 0.25, 0.0]);
@@ -210,7 +210,7 @@ fn novelty_orders_each_band() {
 }
 
 #[test]
-fn a_policy_pays_what_it_said_of_answers() {
+fn a_policys_own_scores_become_the_rewards_of_answers() {
     let answers = pool(&["1", "2", "-", "2"]);
     let record = vote(&answers, &VoteRule::default());
     let judged = [Some(0.8), None, Some(1.0), Some(0.2)];
@@ -223,7 +223,7 @@ fn a_policy_pays_what_it_said_of_answers() {
 }
 
 #[test]
-fn a_program_cannot_pay_a_missing_answer() {
+fn a_program_cannot_reward_a_missing_answer() {
     let record = vote(&pool(&["1", "-", "2", "-"]), &VoteRule::default());
     assert_eq!(bounded(&record, vec![0.5, 9.0, 2.0, -3.0]), [0.5, 0.0, 2.0, -3.0]);
     assert_eq!(bounded(&record, vec![0.5, 9.0, -2.0, -1.0]), [0.5, -2.0, -2.0, -2.0], "no more than any answer");
@@ -232,7 +232,7 @@ fn a_program_cannot_pay_a_missing_answer() {
 }
 
 #[test]
-fn a_teachers_vote_pays_instead_of_the_groups_own() {
+fn a_teachers_vote_counts_instead_of_the_groups_own() {
     let rule = VoteRule::default();
     let answers = pool(&["1", "1", "1", "2", "-"]);
     let own = vote(&answers, &rule);

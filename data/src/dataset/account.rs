@@ -35,7 +35,7 @@ impl LeftOut {
     fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Unnamed => ("image", " that no row names"),
-            Self::UnsupportedImage => ("image", " with an unsupported format or ending"),
+            Self::UnsupportedImage => ("image", " with an unsupported format or extension"),
             Self::BrokenLink => ("broken link", ""),
             Self::TooDeep => ("file", " more than four folders deep"),
             Self::Unreadable => ("unreadable folder", ""),

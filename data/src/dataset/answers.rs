@@ -1,4 +1,15 @@
 //! The accepted answers in a label's cell.
+//!
+//! Labels are read as follows.
+//!
+//! - An option's letter, text or position: The letter. If a number could be text or position, the other rows decide;
+//!   `data.answer_form` = `letter` (text), `index` or `index_from_one` overrides them.
+//! - `["eggplant", "aubergine"]`: Accepted answers, which remain separate in a vote. `data.answer_lists=false` turns
+//!   this off.
+//! - `[4, 8, 14, 18]`: One answer.
+//! - `<answer>3</answer>`, `\boxed{3}`, `#### 3`: `3`.
+//! - A `ClassLabel`: Its name; -1 is no label.
+//! - `12,5` in a file with semicolons: `12.5`.
 
 use super::OpenOptions;
 use super::cells::{Cell, wrong};

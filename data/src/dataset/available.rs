@@ -6,7 +6,7 @@ use super::name::{head, is_inner, quoted};
 /// Columns that an error lists, and fields of one that are known.
 pub(super) const LISTED: usize = 40;
 /// Keys of a file that are known as columns.
-const MOST: usize = 10_000;
+const MAX_LISTED: usize = 10_000;
 /// Fields of a column that an error lists.
 const FIELDS: usize = 4;
 /// Levels of fields below a column that are known by name.
@@ -35,7 +35,7 @@ impl Available {
     /// Takes in a key of an object, with the fields of its value.
     pub fn add(all: &mut Vec<Self>, key: &str, value: &Cell) {
         let at = all.iter().position(|a| a.name == key).unwrap_or(all.len());
-        if at == all.len() && at < MOST {
+        if at == all.len() && at < MAX_LISTED {
             all.push(Self::named(key));
         }
         if let Some(column) = all.get_mut(at) {

@@ -1,5 +1,11 @@
 //! Conversations as cells: `messages` (role, content), `conversations` (from, value), and content in parts.
 //! From them come one question, its images and its worked response.
+//!
+//! In a conversation, the question is the first user turn. A system turn or a `system` column becomes the system
+//! message. A finished assistant's turn is the worked response for SFT. If the turn is only a beginning, such as
+//! `<think>` or "The answer is", the model continues it, and the run says so. A column `assistant_prefill` gives such a
+//! beginning explicitly. Later questions are ignored, and a conversation that ends with a follow-up question is
+//! skipped. Lists that pandas wrote as text are parsed, and so are prompts that already contain a chat template.
 
 use super::cells::{Cell, wrong};
 use super::markup;

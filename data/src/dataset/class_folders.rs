@@ -1,4 +1,8 @@
 //! Which sub-folders of an image folder are classes.
+//!
+//! For `--test`, `eval` and `compare --by-labels`, class sub-folders are the labels; training never reads them. With
+//! several levels, the one that `--choices` lists counts, or else the outermost. A folder named `train` counts as a
+//! split if the folders beside it have names such as `val`. Otherwise it is a class.
 
 use super::name::folded;
 use super::split_folders::splits_among;

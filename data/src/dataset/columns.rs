@@ -1,4 +1,9 @@
 //! Which columns of a file are read: the configured names matched against those it has.
+//!
+//! An image column under another name is found by its content, but never replaces a named one whose files are missing.
+//!
+//! In a column key, `a|b|none` takes the first column that exists and allows there to be none, `prompt[0].content`
+//! reads a nested field, and `left+right` combines image columns.
 
 use super::OpenOptions;
 use super::available::{Available, LISTED};

@@ -9,10 +9,10 @@ use quorum_core::text::count;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// A warning names at most this many documents, and this many fields of each.
-const MOST_NAMED: usize = 10;
+const MAX_NAMED: usize = 10;
 
 impl Dataset {
-    /// The name and a digest of each installed font that its pages were drawn with. `None` if it has no pages.
+    /// The name and a digest of each installed font that its pages were rendered with. `None` if it has no pages.
     #[doc(hidden)]
     pub fn list_installed_fonts(&self) -> Option<String> {
         let mut pages = list_pages(self.records()).peekable();
@@ -82,15 +82,15 @@ fn warn_of_unclear_fields(records: &[Record]) -> Option<String> {
         format!("{} in {document}", join_first(Vec::from_iter(fields), ", "))
     };
     Some(format!(
-        "warning: these form fields may be drawn with another text than their value: {}. Check them, or renew them \
+        "warning: these form fields may be rendered with another text than their value: {}. Check them, or renew them \
          with `qpdf --generate-appearances OLD.pdf NEW.pdf`",
         join_first(by_document.into_iter().map(name_fields).collect(), "; ")
     ))
 }
 
 fn join_first(mut names: Vec<String>, separator: &str) -> String {
-    if names.len() > MOST_NAMED {
-        let others = names.split_off(MOST_NAMED).len();
+    if names.len() > MAX_NAMED {
+        let others = names.split_off(MAX_NAMED).len();
         names.push(format!("and {others} more"));
     }
     names.join(separator)

@@ -1,4 +1,9 @@
-//! Turns a document into the images of its pages, which are drawn at once or on demand.
+//! Turns a document into the images of its pages, which are rendered at once or on demand.
+//!
+//! With `--split-pages`, a row is named `scan.pdf#page=2`. A table of your own can name pages in the same way, or a
+//! range such as `scan.pdf#page=1-2`.
+//!
+//! Replies and corrections belong to the pages that were read, so a change of `--pages` loses them.
 
 use super::OpenOptions;
 use super::name::quoted;
@@ -15,7 +20,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What decides how a page is drawn, and whether it is refused.
+/// What decides how a page is rendered, and whether it is refused.
 #[derive(Clone, Copy)]
 pub(crate) struct RenderSettings {
     limits: Limits,
@@ -26,12 +31,12 @@ pub(crate) struct RenderSettings {
 /// What happens once a page is asked for.
 #[derive(Clone)]
 pub(crate) enum Deferred {
-    Draw(Arc<DeferredPages>),
-    /// No page of its document can be drawn, for this reason.
+    Render(Arc<DeferredPages>),
+    /// No page of its document can be rendered, for this reason.
     Refuse(Arc<str>),
 }
 
-/// The selected pages of a document that is drawn on demand.
+/// The selected pages of a document that is rendered on demand.
 pub(crate) struct DeferredPages {
     settings: RenderSettings,
     selection: PageSelection,
@@ -39,7 +44,7 @@ pub(crate) struct DeferredPages {
     tried: Mutex<HashMap<u32, Result<PageFile, String>>>,
 }
 
-/// How much of a document to draw, when one of its pages is asked for.
+/// How much of a document to render, when one of its pages is asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Demand {
     OnePage,
@@ -48,8 +53,8 @@ pub(crate) enum Demand {
 }
 
 enum PageImage {
-    /// Or why it could not be drawn whole.
-    Drawn(Result<PageFile, String>),
+    /// Or why it could not be rendered whole.
+    Rendered(Result<PageFile, String>),
     Deferred(Deferred),
 }
 
@@ -85,7 +90,7 @@ impl RenderSettings {
 }
 
 impl<'a> Document<'a> {
-    /// `bytes` are those of `file`. Pages that are `named` take the place of `data.pages`.
+    /// `bytes` are those of `file`. Pages that are `named` replace `data.pages`.
     pub fn open(
         file: ImageBytes,
         bytes: &[u8],
@@ -115,17 +120,17 @@ impl<'a> Document<'a> {
         if options.render_on_demand {
             document.list_pages(&request, settings).map_err(refuse)?;
         } else {
-            document.draw_pages(&request).map_err(refuse)?;
+            document.render_pages(&request).map_err(refuse)?;
         }
         Ok(document)
     }
 
-    fn draw_pages(&mut self, request: &PageRequest) -> Result<(), String> {
-        let drawn = pages::draw(request)?;
-        self.page_count = drawn.page_count;
-        self.unclear_fields = drawn.unclear_fields;
-        for page in drawn.pages {
-            self.pages.push(SelectedPage { number: page.number, image: PageImage::Drawn(page.image) });
+    fn render_pages(&mut self, request: &PageRequest) -> Result<(), String> {
+        let rendered = pages::render(request)?;
+        self.page_count = rendered.page_count;
+        self.unclear_fields = rendered.unclear_fields;
+        for page in rendered.pages {
+            self.pages.push(SelectedPage { number: page.number, image: PageImage::Rendered(page.image) });
         }
         Ok(())
     }
@@ -137,9 +142,9 @@ impl<'a> Document<'a> {
                 self.page_count = page_count;
                 self.unclear_fields = unclear_fields;
                 let pages = DeferredPages { settings, selection: request.selection.clone(), tried: Mutex::default() };
-                self.defer(selected, &Deferred::Draw(Arc::new(pages)));
+                self.defer(selected, &Deferred::Render(Arc::new(pages)));
             }
-            // Its rows are numbered as if its pages were drawn at once.
+            // Its rows are numbered as if its pages were rendered at once.
             Inspection::Refused { reason, .. } if self.is_split() => return Err(reason),
             Inspection::Refused { reason, page_count } => {
                 self.page_count = page_count.unwrap_or(1);
@@ -209,9 +214,9 @@ impl<'a> Document<'a> {
         };
         match &page.image {
             PageImage::Deferred(deferred) => origin.deferred = Some(deferred.clone()),
-            PageImage::Drawn(drawn) => {
+            PageImage::Rendered(rendered) => {
                 let refuse = |reason: &String| refuse(&self.file, &origin.add_number(reason));
-                let file = drawn.as_ref().map_err(refuse)?;
+                let file = rendered.as_ref().map_err(refuse)?;
                 check_size(file.size, &self.options.limits).map_err(|reason| refuse(&reason))?;
                 stored.size = file.size;
                 stored.dimensions = file.dimensions;
@@ -225,27 +230,28 @@ impl<'a> Document<'a> {
 }
 
 impl Page {
-    /// Draws it, or finds it in the cache. `None` if it was drawn when its data set was opened.
-    pub(crate) fn draw_on_demand(&self, demand: Demand) -> Option<Result<PageFile, DataError>> {
-        let drawn = match self.deferred.as_ref()? {
+    /// Renders it, or finds it in the cache. `None` if it was rendered when its data set was opened.
+    pub(crate) fn render_on_demand(&self, demand: Demand) -> Option<Result<PageFile, DataError>> {
+        let rendered = match self.deferred.as_ref()? {
             Deferred::Refuse(reason) => Err(reason.to_string()),
-            Deferred::Draw(pages) => self.draw(pages, demand),
+            Deferred::Render(pages) => self.render(pages, demand),
         };
-        Some(drawn.map_err(|reason| DataError::Unrenderable { reason: refuse(&self.document, &reason).reason }))
+        Some(rendered.map_err(|reason| DataError::Unrenderable { reason: refuse(&self.document, &reason).reason }))
     }
 
-    fn draw(&self, pages: &DeferredPages, demand: Demand) -> Result<PageFile, String> {
+    fn render(&self, pages: &DeferredPages, demand: Demand) -> Result<PageFile, String> {
         let mut tried = pages.tried.lock().unwrap_or_else(PoisonError::into_inner);
         // The user may have emptied the cache meanwhile.
         let is_current = |outcome: &Result<PageFile, String>| outcome.as_ref().map_or(true, |file| file.path.exists());
         if !tried.get(&self.number).is_some_and(is_current) {
             let bytes = self.document.load().map_err(|error| error.to_string())?;
             let hash = self.document.hash();
-            let draw = |selection: &PageSelection| pages::draw(&pages.settings.to_request(&bytes, &hash, selection));
+            let render =
+                |selection: &PageSelection| pages::render(&pages.settings.to_request(&bytes, &hash, selection));
             // A page that crashes the renderer costs no other.
-            let all = if demand == Demand::AllPages { draw(&pages.selection).ok() } else { None };
-            let drawn = all.map_or_else(|| draw(&PageSelection::only(self.number)), Ok)?;
-            tried.extend(drawn.pages.into_iter().map(|page| (page.number, page.image)));
+            let all = if demand == Demand::AllPages { render(&pages.selection).ok() } else { None };
+            let rendered = all.map_or_else(|| render(&PageSelection::only(self.number)), Ok)?;
+            tried.extend(rendered.pages.into_iter().map(|page| (page.number, page.image)));
         }
         let outcome = tried.get(&self.number).cloned().ok_or("it has no such page")?;
         let file = outcome.map_err(|reason| self.add_number(&reason))?;

@@ -1,4 +1,13 @@
 //! A folder of images with one question for all of them: which data files beside them are ignored.
+//!
+//! `--question` sets `data.template`, with braces taken literally. Each image is a record whose id is its path within
+//! the folder. Sub-folders and links are followed. If a data file in the folder has an image column, its rows are used
+//! instead; COCO annotations are not such a file. Every command counts the files that it leaves out, by reason and with
+//! an example, such as hidden files, NAS thumbnails, unsupported formats and images that no row names.
+//!
+//! The question also applies to a `--test` table, and every row then needs an image. If that file has its own
+//! questions, they are replaced and the run says so. To evaluate on them, use
+//! `quorum eval RUN_DIR --set 'data.template={question}'`.
 
 use super::OpenOptions;
 use super::kinds::{Input, Kind};

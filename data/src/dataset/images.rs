@@ -1,4 +1,13 @@
 //! Images of records: loading and checking each once. A name leaves the data directory only through a link inside it.
+//!
+//! An image cell holds a path, bytes, base64, a `{bytes, path}` object or a list of these, or the `index` of the row
+//! that has the image. `<img>PATH</img>` in a question works too. A JPEG, PNG or WebP extension may be left out. URLs
+//! are not fetched. Paths are relative to the data file or `data.image_root`, and can leave that directory only through
+//! a link in it. If the files are not there, the one folder up to two levels below that has them is used. A row with
+//! neither an image nor `<image>` is a text question.
+//!
+//! Images stay on disk until a worker needs them, except embedded ones of up to 1 KB. If one has changed by then, the
+//! run stops and names the file; restore it and resume.
 
 use super::documents::Document;
 use super::kinds::is_document;

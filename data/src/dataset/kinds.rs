@@ -38,7 +38,7 @@ pub(super) const NEWER_RULES: &str = "documents need data.rules=5 or higher, wit
 const DESCRIPTIONS: [&str; 6] =
     ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json", "config.json", "croissant.json"];
 
-/// Files that are drawn first. Older rules do not read them.
+/// Files that are rendered first. Older rules do not read them.
 const DOCUMENTS: &[&str] = &["pdf", "tiff", "tif", "heic", "heif"];
 const UNSUPPORTED_IMAGES: &[&str] = &["avif", "svg", "ico", "ppm", "jxl"];
 /// Camera and scanner formats. A table or an archive may hold one beside the image that is read, so there they are not
@@ -48,7 +48,7 @@ const RAW_IMAGES: &[&str] =
 
 const VIDEOS: &[&str] = &["mp4", "avi", "mov", "mkv", "webm", "m4v", "mpg", "mpeg", "wmv", "flv"];
 
-/// Endings that are not read, with what would work.
+/// Extensions that are not read, with what would work.
 const OTHERS: [(&[&str], &str); 9] = [
     (&["gz", "zst", "bz2", "xz", "lz4", "zip", "7z", "rar", "tgz"], "unpack it first"),
     (&["xls", "xlsb", "ods", "numbers"], "save the sheet as CSV or .xlsx"),
@@ -66,7 +66,7 @@ const OTHERS: [(&[&str], &str); 9] = [
 
 /// The kind of a file.
 pub(super) fn kind_of(path: &Path) -> Option<Kind> {
-    match ending(path)?.as_str() {
+    match extension(path)?.as_str() {
         "parquet" | "pq" => Some(Kind::Parquet),
         "jsonl" | "ndjson" => Some(Kind::Jsonl),
         "json" => Some(Kind::Json),
@@ -85,7 +85,7 @@ pub(super) fn find_kind(path: &Path, rules: DataRules) -> Option<Kind> {
 }
 
 pub(super) fn is_document(path: &Path) -> bool {
-    ending(path).is_some_and(|ending| DOCUMENTS.contains(&ending.as_str()))
+    extension(path).is_some_and(|extension| DOCUMENTS.contains(&extension.as_str()))
 }
 
 /// Whether a file only describes others.
@@ -95,14 +95,15 @@ pub(super) fn is_description(path: &Path) -> bool {
 
 /// Whether a file is an image in a format that is not read.
 pub(super) fn is_unsupported_image(path: &Path) -> bool {
-    ending(path).is_some_and(|ending| UNSUPPORTED_IMAGES.iter().chain(RAW_IMAGES).any(|known| *known == ending))
+    extension(path)
+        .is_some_and(|extension| UNSUPPORTED_IMAGES.iter().chain(RAW_IMAGES).any(|known| *known == extension))
 }
 
 /// Whether a file is an image in any format.
 pub(super) fn is_image(path: &Path) -> bool {
     let is_other_image =
-        |ending: String| ending != "pdf" && (is_document(path) || UNSUPPORTED_IMAGES.contains(&&*ending));
-    kind_of(path) == Some(Kind::Image) || ending(path).is_some_and(is_other_image)
+        |extension: String| extension != "pdf" && (is_document(path) || UNSUPPORTED_IMAGES.contains(&&*extension));
+    kind_of(path) == Some(Kind::Image) || extension(path).is_some_and(is_other_image)
 }
 
 /// Whether a table's cell names an image, a document that these rules read, or a page of one.
@@ -112,10 +113,10 @@ pub(super) fn names_image(name: &str, rules: DataRules) -> bool {
 }
 
 pub(super) fn is_video(path: &Path) -> bool {
-    ending(path).is_some_and(|ending| VIDEOS.contains(&ending.as_str()))
+    extension(path).is_some_and(|extension| VIDEOS.contains(&extension.as_str()))
 }
 
-fn ending(path: &Path) -> Option<String> {
+fn extension(path: &Path) -> Option<String> {
     Some(path.extension()?.to_str()?.to_ascii_lowercase())
 }
 
@@ -144,10 +145,10 @@ pub(super) fn nothing_in(dir: &Path, others: &[PathBuf]) -> DataError {
 }
 
 fn advice(path: &Path) -> Option<String> {
-    let ending = ending(path)?;
+    let extension = extension(path)?;
     OTHERS
         .iter()
-        .find(|(endings, _)| endings.contains(&ending.as_str()))
+        .find(|(extensions, _)| extensions.contains(&extension.as_str()))
         .map(|(_, what)| format!("{what}; then {READ}"))
 }
 

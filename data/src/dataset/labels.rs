@@ -1,4 +1,8 @@
 //! Training labels that stand apart from their data set: in a table of rows or ids, or in a labelled copy of the data.
+//!
+//! `data.train_labels` may be a labelled copy of the data, whose rows are matched by their questions and images. It may
+//! also be a table in any format, in which each row is `{"row": 3, "answer": "12"}`, with rows counted from 0, or
+//! `{"id": "q-3", "answer": "12"}`. An id that could mean two rows is refused.
 
 use super::answers::{Labels, accepted, unwrapped, with_decimal_point};
 use super::cells::Cell;

@@ -3,7 +3,7 @@
 //! A reply that was taken for a beginning would show the answer to the model, so a doubtful text counts as finished.
 
 /// A longer text is a reply, even if it was cut off.
-const MOST_CHARACTERS: usize = 300;
+const MAX_CHARACTERS: usize = 300;
 const TAGS: [&str; 5] = ["think", "thinking", "thought", "reasoning", "answer"];
 const ANSWER_MARKS: [&str; 5] = ["\\boxed{", "<answer>", "####", "answer is", "answer:"];
 const OPENINGS: [&str; 6] = ["let me ", "let's ", "let us ", "i will ", "i'll ", "step 1"];
@@ -14,7 +14,7 @@ pub(super) fn is_unfinished(reply: &str, is_prompt: bool) -> bool {
     let gives_answer = ANSWER_MARKS
         .iter()
         .any(|mark| text.split_once(mark).is_some_and(|(_, rest)| rest.contains(char::is_alphanumeric)));
-    if text.is_empty() || text.chars().count() > MOST_CHARACTERS || gives_answer {
+    if text.is_empty() || text.chars().count() > MAX_CHARACTERS || gives_answer {
         return false;
     }
     let has_open_tag = TAGS.iter().any(|tag| text.rfind(&format!("<{tag}>")) > text.rfind(&format!("</{tag}>")));

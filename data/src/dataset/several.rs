@@ -1,4 +1,8 @@
 //! Reads several places as one data set, and names the sets that its rows belong to.
+//!
+//! Each source may have its own format and columns, and rows are numbered through all of them. A run reports its
+//! accuracy on each test set. If every source has a `data_source` column, its values name the sets, and can divide one
+//! file into up to 32. Otherwise the sets are named by their paths.
 
 use super::open::add_new;
 use super::{Dataset, FileRows, OpenOptions, Skipped};
@@ -9,7 +13,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// More names than this are no sets that anybody would follow in a chart.
-const MOST_SETS: usize = 32;
+const MAX_SETS: usize = 32;
 
 impl Dataset {
     /// Each place may have its own format and columns. Rows count on from one to the next.
@@ -24,7 +28,7 @@ impl Dataset {
         // The data's own names are kept if they tell the places apart.
         let name_counts: usize = parts.iter().map(|part| list_sets(&part.records).len()).sum();
         let names = list_sets(parts.iter().flat_map(|part| &part.records));
-        let keeps_names = names.len() == name_counts && names.len() <= MOST_SETS && !names.contains(&None);
+        let keeps_names = names.len() == name_counts && names.len() <= MAX_SETS && !names.contains(&None);
 
         let mut all = Self { options: Box::new(options.clone()), ..Self::absent(list) };
         for (mut part, name) in parts.into_iter().zip(name_places(places)) {
@@ -39,7 +43,7 @@ impl Dataset {
     /// Clears the rows' sets unless there are a few, and every row has one.
     pub(super) fn keep_useful_sets(&mut self) {
         let sets = list_sets(&self.records);
-        if !(2..=MOST_SETS).contains(&sets.len()) || sets.contains(&None) {
+        if !(2..=MAX_SETS).contains(&sets.len()) || sets.contains(&None) {
             self.records.iter_mut().for_each(|record| record.set = None);
         }
     }

@@ -1,4 +1,10 @@
 //! Which files a path stands for: a file, a directory of data files or images, one split of a directory (`DIR#SPLIT`).
+//!
+//! A directory of data files is searched four levels deep, and read in name order. `DIR#NAME` and `DIR@NAME` select one
+//! split, or one file without its extension.
+//!
+//! Splits and subsets (`DIR/SUBSET`) come from the card's `configs`, or else from file and folder names. Unless a split
+//! has that exact name, `val`, `valid` and `dev` mean `validation`, and `eval` means `test`.
 
 use super::account::{FileCounts, LeftOut};
 use super::card::{CARD, Card};
@@ -76,7 +82,7 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
         LeftOut::BrokenLink => Some("mount or copy the files that the links lead to"),
         LeftOut::TooDeep => Some("give a folder further down"),
         LeftOut::Unreadable => Some("check the permissions"),
-        LeftOut::UnsupportedImage => Some("convert the images to PNG or JPEG, or give them their ending"),
+        LeftOut::UnsupportedImage => Some("convert the images to PNG or JPEG, or give them their extension"),
         LeftOut::Document => Some("start a new run, or change that setting"),
         _ => None,
     };

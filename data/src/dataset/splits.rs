@@ -169,7 +169,7 @@ fn strip_numbering(stem: &str) -> &str {
     name.trim_end_matches("part").trim_end_matches("shard").trim_end_matches(['-', '_', '.'])
 }
 
-/// A file's name without its ending.
+/// A file's name without its extension.
 pub(super) fn stem(file: &Input) -> &str {
     file.path.file_stem().and_then(OsStr::to_str).unwrap_or_default()
 }

@@ -26,11 +26,11 @@ pub struct StoredImage {
     pub(super) file: Arc<Path>,
     /// Its row, unless the file is the image.
     pub(super) row: AssertUnwindSafe<Option<Reread>>,
-    /// Set if it was drawn from a document. `file` is then in the cache.
+    /// Set if it was rendered from a document. `file` is then in the cache.
     pub(crate) page: Option<Box<Page>>,
 }
 
-/// Where a drawn page comes from.
+/// Where a rendered page comes from.
 pub(crate) struct Page {
     pub document: ImageBytes,
     /// From 1.
@@ -39,17 +39,17 @@ pub(crate) struct Page {
     pub page_count: Option<u32>,
     /// Whether its row is about this page, and not about the document.
     pub stands_alone: bool,
-    /// Set if it is drawn on demand. Its image's size, dimensions and file then mean nothing.
+    /// Set if it is rendered on demand. Its image's size, dimensions and file then mean nothing.
     pub deferred: Option<Deferred>,
-    /// The form fields on it that may be drawn with another text than their value.
+    /// The form fields on it that may be rendered with another text than their value.
     pub unclear_fields: Vec<String>,
-    /// The installed fonts that it was drawn with.
+    /// The installed fonts that it was rendered with.
     pub fonts: Vec<String>,
 }
 
 impl StoredImage {
     pub(crate) fn load(&self) -> Result<Arc<[u8]>, DataError> {
-        if let Some(file) = self.page.as_ref().and_then(|page| page.draw_on_demand(Demand::OnePage)) {
+        if let Some(file) = self.page.as_ref().and_then(|page| page.render_on_demand(Demand::OnePage)) {
             let path = file?.path;
             let bytes = std::fs::read(&path).map_err(|error| DataError::Changed { path, reason: error.to_string() });
             return bytes.map(Arc::from);
@@ -68,7 +68,7 @@ impl StoredImage {
 
     fn find(&self) -> io::Result<Option<Vec<u8>>> {
         if self.page.is_some() {
-            let explain = |e| io::Error::other(format!("{e}; repeat the command to draw the page again"));
+            let explain = |e| io::Error::other(format!("{e}; repeat the command to render the page again"));
             return std::fs::read(&self.file).map(Some).map_err(explain);
         }
         let is_it = |bytes: &[u8]| bytes.len() as u64 == self.size && blake3::hash(bytes) == self.hash;

@@ -4,7 +4,7 @@ use fancy_regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 /// Steps of backtracking after which a text counts as not matching.
-const MOST_STEPS: usize = 100_000;
+const MAX_STEPS: usize = 100_000;
 
 /// The type of the values that a keyword limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,5 +92,5 @@ impl ValueLimits {
 }
 
 fn compile(pattern: &str) -> Option<Regex> {
-    RegexBuilder::new(pattern).backtrack_limit(MOST_STEPS).build().ok()
+    RegexBuilder::new(pattern).backtrack_limit(MAX_STEPS).build().ok()
 }

@@ -3,6 +3,15 @@
 //! Each field is one question, or one for each tag. A data set has a row, called a *cell*, for each image and question.
 //! A cell's label is text in a canonical form, which [`FieldQuestion::read`] gives and [`SchemaField::to_json`] types.
 //! The fields of a nested object have dotted names, and a list is one field.
+//!
+//! A nested field is a field with a dotted name, and only prompts, replies and outputs know its objects
+//! (`schema/shape.rs`). A list's label is the whole list as JSON, and its items have a schema of their own (`list/`).
+//!
+//! A schema is parsed once (`parse/`), and each kind of field has one file in `kinds/`. Its reader (`read/`) takes
+//! months, digits and separators from ICU4X, which has no parsers of its own. It accounts for every character of a
+//! text, and gives the text's value under each notation that it fits. The column's format then chooses among those. A
+//! canonical label has one meaning, and a ballot records whether its value had a type, so neither is guessed at again.
+//! `lenient/` keeps the readers of `data.rules` 1 to 3 for stored runs.
 
 mod cell;
 mod kinds;
@@ -21,8 +30,8 @@ pub use cell::{CellNumber, InputRow};
 pub use kinds::{NO_TAGS, text_key};
 pub(crate) use kinds::{is_exact, plain_text, restore_identifier};
 pub use list::{
-    DocumentKey, EMPTY_LIST, Item, ItemMarks, ItemSchema, ItemShares, ListTable, MOST_ITEMS, WrittenItem, WrittenValue,
-    is_disputed,
+    DocumentKey, EMPTY_LIST, Item, ItemProvenance, ItemSchema, ItemShares, ListTable, MAX_ITEMS, WrittenItem,
+    WrittenValue, is_disputed,
 };
 pub use object::{CellLabels, ObjectText};
 pub use read::date::{read_month, shorten_date_like};

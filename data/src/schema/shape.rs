@@ -105,7 +105,7 @@ pub(super) fn describe_members(members: &[Member]) -> String {
 }
 
 impl Schema {
-    /// Gives a line of a table the schema's shape. Each object takes the place of its first field.
+    /// Gives a line of a table the schema's shape. Each object replaces its first field.
     #[doc(hidden)]
     pub fn nest(&self, mut line: Map<String, Value>) -> Map<String, Value> {
         for member in self.list_objects() {

@@ -45,10 +45,10 @@ fn generated(dir: &Path, seed: u64, elsewhere: &Path) -> (u64, Option<u64>) {
         let folder =
             Path::new(pick("train|train|val")).join(pick("|cat|a b|train|@eaDir/x.jpg|.git/objects|1/2/3/4/5|é.d"));
         fs::create_dir_all(dir.join(&folder)).unwrap();
-        let ending = pick(".png|.JPG|.png|.avif|.xmp|.txt|.png.json||.png?w=1|.DS_Store");
-        let name = folder.join(format!("{}{at}{ending}", pick("||.|x.y.|test_")));
+        let extension = pick(".png|.JPG|.png|.avif|.xmp|.txt|.png.json||.png?w=1|.DS_Store");
+        let name = folder.join(format!("{}{at}{extension}", pick("||.|x.y.|test_")));
         let path = dir.join(&name);
-        let is_image = matches!(ending, ".png" | ".JPG");
+        let is_image = matches!(extension, ".png" | ".JPG");
         entries += 1;
         match pick("file|file|file|file|broken|circle|outside") {
             "broken" => symlink("nowhere", path).unwrap(),
@@ -56,7 +56,7 @@ fn generated(dir: &Path, seed: u64, elsewhere: &Path) -> (u64, Option<u64>) {
             // It holds one file, so its first link counts as one whether or not it is entered.
             "outside" if !std::mem::replace(&mut linked, true) => symlink(elsewhere, path).unwrap(),
             _ => {
-                fs::write(path, if is_image || ending.is_empty() { PNG } else { b"{\n\"views\": 3\n}" }).unwrap();
+                fs::write(path, if is_image || extension.is_empty() { PNG } else { b"{\n\"views\": 3\n}" }).unwrap();
                 named
                     .extend((is_image && at % 2 == 0 && name.starts_with("train")).then(|| name.display().to_string()));
             }

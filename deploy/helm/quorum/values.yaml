@@ -60,7 +60,7 @@ workers:
   # GPUs of each worker, one engine each; 0 = the processor.
   gpus: 0
   # vLLM in each worker's pod, which samples in its place on all of its GPUs together: their number must divide the
-  # model's heads (docs/gpu.md).
+  # model's heads (deploy/README.md).
   engine:
     # E.g. vllm/vllm-openai:v0.32.0; empty = the worker's own engine.
     image: ""
@@ -69,7 +69,7 @@ workers:
     # Further arguments of `vllm serve`, e.g. [--max-model-len=4096]. Unless they are given here, the chart adds the
     # flags for train.lora.rank, data.min_pixels and data.max_pixels. It reads those from run.settings and, with Helm
     # 3.17 or later, from run.config and its recipe. Add the flags for data.tiles and --max-num-seqs yourself
-    # (docs/gpu.md).
+    # (deploy/README.md).
     args: []
     # The run's train.lora.rank if the chart cannot read it, as when QUORUM_SET sets it; 0 = read it.
     loraRank: 0

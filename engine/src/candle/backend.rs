@@ -103,7 +103,7 @@ impl CandleBackend {
         self.group.run(|peer| work(&self.shards[peer.rank()], peer))
     }
 
-    /// The first shard's answer, which speaks for all.
+    /// The first shard's answer, which stands for all.
     fn one<'s, R: Send>(&'s self, work: impl Fn(&'s Shard, Peer) -> Result<R> + Sync) -> Result<R> {
         let first = self.each(work)?.into_iter().next();
         first.ok_or_else(|| EngineError::Device("an engine without devices".into()))

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::iter;
 use std::ops::Range;
 
-/// Some columns of some stretches of rows of a matrix.
+/// Some columns of some ranges of rows of a matrix.
 #[derive(Debug, PartialEq)]
 struct Slice {
     rows: Vec<Range<usize>>,
@@ -20,8 +20,8 @@ struct Slice {
 }
 
 impl Slice {
-    /// Its elements as ascending stretches of the parameter's.
-    fn stretches(&self) -> impl Iterator<Item = Range<usize>> + '_ {
+    /// Its elements as ascending ranges of the parameter's.
+    fn ranges(&self) -> impl Iterator<Item = Range<usize>> + '_ {
         let columns = &self.columns;
         let width = self.width;
         self.rows.iter().flat_map(move |r| {
@@ -55,7 +55,7 @@ impl Slices {
     pub fn share<'a>(&self, p: &Param, from: usize, values: &'a [f32]) -> Cow<'a, [f32]> {
         let Some(slice) = self.slice(p) else { return values.into() };
         let here = from..from + values.len();
-        let inside = slice.stretches().map(|s| s.start.max(here.start)..s.end.min(here.end)).filter(|s| !s.is_empty());
+        let inside = slice.ranges().map(|s| s.start.max(here.start)..s.end.min(here.end)).filter(|s| !s.is_empty());
         let mut own = Vec::new();
         inside.for_each(|s| own.extend_from_slice(&values[s.start - from..s.end - from]));
         own.into()
@@ -66,9 +66,9 @@ impl Slices {
         let add = |to: &mut [f32], from: &[f32]| to.iter_mut().zip(from).for_each(|(to, x)| *to += x);
         let Some(slice) = self.slice(p) else { return add(to, values) };
         let mut rest = values;
-        for stretch in slice.stretches() {
-            let (own, others) = rest.split_at(stretch.len().min(rest.len()));
-            add(&mut to[stretch], own);
+        for range in slice.ranges() {
+            let (own, others) = rest.split_at(range.len().min(rest.len()));
+            add(&mut to[range], own);
             rest = others;
         }
     }
@@ -132,14 +132,14 @@ impl Cut {
         let Heads { heads, kv_heads, hd } = b.heads;
         let q = self.part(heads);
         let kv = self.part(kv_heads);
-        let stretch = |first: usize, part: &Range<usize>| (first + part.start) * hd..(first + part.end) * hd;
-        let rows = [stretch(0, &q), stretch(heads, &kv), stretch(heads + kv_heads, &kv)];
+        let range = |first: usize, part: &Range<usize>| (first + part.start) * hd..(first + part.end) * hd;
+        let rows = [range(0, &q), range(heads, &kv), range(heads + kv_heads, &kv)];
         for norm in b.qk_norm.iter().flat_map(|n| [&n.q, &n.k]) {
             self.hold(norm, None);
         }
         Block {
             qkv: self.rows(&b.qkv, &rows),
-            out: self.columns(&b.out, stretch(0, &q)),
+            out: self.columns(&b.out, range(0, &q)),
             mlp: self.mlp(&b.mlp),
             heads: Heads { heads: q.len(), kv_heads: kv.len(), hd },
             ..b.clone()
@@ -201,7 +201,7 @@ mod tests {
     use quorum_model::Part;
 
     #[test]
-    fn shares_of_a_matrix_are_its_stretches() {
+    fn shares_of_a_matrix_are_its_ranges() {
         let p = Param { part: Part::Trainable, range: 100..124 };
         let of = |slice| Slices { rank: 1, parts: HashMap::from([((true, 100), slice)]) };
         let values: Vec<f32> = (0..24).map(|x| x as f32).collect();

@@ -31,7 +31,7 @@ simd! {
 pub struct SquareSum([f64; LANES]);
 
 impl SquareSum {
-    /// Adds the next stretch.
+    /// Adds the next shard.
     pub fn add(&mut self, g: &[f32]) {
         add_squares(&mut self.0, g);
     }
@@ -129,11 +129,7 @@ mod tests {
         let whole = sum_of(&[&g]);
         assert!((whole - want).abs() < 1e-9);
         assert!(sum_of(&[&[1.0, f32::NAN]]).is_nan());
-        assert_eq!(
-            whole.to_bits(),
-            sum_of(&[&g[..512], &g[512..520], &g[520..]]).to_bits(),
-            "the same bits in stretches"
-        );
+        assert_eq!(whole.to_bits(), sum_of(&[&g[..512], &g[512..520], &g[520..]]).to_bits(), "the same bits in shards");
         assert_eq!(SquareSum::from_bytes(&[0; LANES * 8 - 1]), None);
         assert_eq!(SquareSum::from_bytes(&[0; LANES * 8 + 8]), None);
     }

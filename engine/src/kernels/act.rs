@@ -6,9 +6,9 @@ use super::isa::simd;
 use super::micro::prefetch_all;
 
 /// Elements of a row whose sigmoids are computed at once.
-const STRETCH: usize = 128;
+const CHUNK: usize = 128;
 
-/// e^−gate of a stretch of gates. Meanwhile the same stretch of the next row of gate|up, each `n` wide, is fetched.
+/// e^−gate of a chunk of gates. Meanwhile the same chunk of the next row of gate|up, each `n` wide, is fetched.
 #[inline(always)]
 fn exp_of_gates(gate: &[f32], n: usize, out: &mut [f32]) {
     prefetch_all(gate.as_ptr().wrapping_add(2 * n), gate.len());
@@ -24,7 +24,7 @@ simd! {
     pub fn swiglu(gu: &[f32], n: usize, out: &mut [f32]) {
         for (gu, out) in gu.chunks_exact(2 * n).zip(out.chunks_exact_mut(n)) {
             let (g, u) = gu.split_at(n);
-            for ((g, u), out) in g.chunks(STRETCH).zip(u.chunks(STRETCH)).zip(out.chunks_mut(STRETCH)) {
+            for ((g, u), out) in g.chunks(CHUNK).zip(u.chunks(CHUNK)).zip(out.chunks_mut(CHUNK)) {
                 exp_of_gates(g, n, out);
                 for ((out, g), u) in out.iter_mut().zip(g).zip(u) {
                     *out = g * sigmoid_by(*out) * u;
@@ -41,7 +41,7 @@ simd! {
         for (((gu, dout), out), dgu) in rows {
             let (g, u) = gu.split_at(n);
             let (dg, du) = dgu.split_at_mut(n);
-            for (g, out) in g.chunks(STRETCH).zip(out.chunks_mut(STRETCH)) {
+            for (g, out) in g.chunks(CHUNK).zip(out.chunks_mut(CHUNK)) {
                 exp_of_gates(g, n, out);
             }
             for i in 0..n {

@@ -7,7 +7,7 @@ use super::norm::fold;
 
 const LANES: usize = 16;
 /// Elements that stay in the first cache from one pass over them to the next.
-const STRETCH: usize = 2048;
+const CHUNK: usize = 2048;
 
 /// Largest element; NaN elements are skipped (their exponentials stay NaN and show in the sum).
 #[inline(always)]
@@ -35,7 +35,7 @@ simd! {
     /// x ← exp(x − max x) in every row of width `w`, so masked positions (−∞) become 0.
     /// `stats` receives each row's (max, 1 / Σ).
     pub fn softmax_rows(x: &mut [f32], w: usize, stats: &mut [[f32; 2]]) {
-        let rows = STRETCH.div_ceil(w);
+        let rows = CHUNK.div_ceil(w);
         for (x, stats) in x.chunks_mut(rows * w).zip(stats.chunks_mut(rows)) {
             for (row, [max, _]) in x.chunks_exact(w).zip(&mut *stats) {
                 *max = largest(row);
@@ -106,7 +106,7 @@ simd! {
     /// Rows of `w` scores become probabilities p again by the `stats` of [`softmax_rows`], and dp ← p (dp − the row's
     /// `delta`).
     pub fn softmax_backward(p: &mut [f32], dp: &mut [f32], w: usize, stats: &[[f32; 2]], delta: &[f32]) {
-        let rows = STRETCH.div_ceil(w);
+        let rows = CHUNK.div_ceil(w);
         let parts = p.chunks_mut(rows * w).zip(dp.chunks_mut(rows * w));
         for ((p, dp), (stats, delta)) in parts.zip(stats.chunks(rows).zip(delta.chunks(rows))) {
             exp_of_rows(p, w, stats);
@@ -149,7 +149,7 @@ simd! {
 simd! {
     /// z ← exp(z − max) · factor.
     pub fn scaled_exp(z: &mut [f32], max: f32, factor: f32) {
-        for z in z.chunks_mut(STRETCH) {
+        for z in z.chunks_mut(CHUNK) {
             z.iter_mut().for_each(|z| *z -= max);
             exp_in_place(z);
             z.iter_mut().for_each(|z| *z *= factor);
@@ -162,13 +162,13 @@ simd! {
     fn exp_and_moments(z: &[f32], max: f32, p: &mut [f32]) -> (f32, f32) {
         let mut s = [0f32; LANES];
         let mut t = [0f32; LANES];
-        for (z, p) in z.chunks(STRETCH).zip(p.chunks_mut(STRETCH)) {
+        for (z, p) in z.chunks(CHUNK).zip(p.chunks_mut(CHUNK)) {
             for (p, z) in p.iter_mut().zip(z) {
                 *p = z - max;
             }
             exp_in_place(p);
             add_in_lanes(&mut s, p);
-            let mut moments = [0f32; STRETCH / 8];
+            let mut moments = [0f32; CHUNK / 8];
             for (z, p) in z.chunks(moments.len()).zip(p.chunks(moments.len())) {
                 for ((moment, z), &e) in moments.iter_mut().zip(z).zip(p) {
                     *moment = if e > 0.0 { e * (z - max) } else { 0.0 };
@@ -184,7 +184,7 @@ simd! {
     /// Sum of the finite elements, in fixed lanes.
     pub fn finite_sum(z: &[f32]) -> f32 {
         let mut lanes = [0f32; LANES];
-        let mut finite = [0f32; STRETCH / 8];
+        let mut finite = [0f32; CHUNK / 8];
         for z in z.chunks(finite.len()) {
             for (finite, &z) in finite.iter_mut().zip(z) {
                 *finite = if z > f32::NEG_INFINITY { z } else { 0.0 };

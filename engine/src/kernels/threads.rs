@@ -38,7 +38,7 @@ fn worth(parts: impl FnOnce() -> usize, work: usize) -> usize {
     if work < 2 * WORTH { 1 } else { THREADS.get().min(parts()).min(work / WORTH).max(1) }
 }
 
-/// Calls `job` with stretches that cover `0..n`, cut at multiples of `unit` among as many threads as `work`
+/// Calls `job` with chunks that cover `0..n`, cut at multiples of `unit` among as many threads as `work`
 /// multiply-adds are worth.
 #[inline(always)]
 pub fn share(n: usize, unit: usize, work: usize, job: impl Fn(Range<usize>) + Sync) {
@@ -58,7 +58,7 @@ pub fn share_rows(out: &mut [f32], width: usize, unit: usize, work: usize, job: 
     all(out.chunks_mut(rows * width).enumerate(), &|(i, part)| job(i * rows, part));
 }
 
-/// Cuts several slices of equal length alike among `threads` threads; `job` sees the same stretch of each.
+/// Cuts several slices of equal length alike among `threads` threads; `job` sees the same chunk of each.
 pub fn share_slices<const N: usize>(threads: usize, slices: [&mut [f32]; N], job: impl Fn([&mut [f32]; N]) + Sync) {
     let n = slices[0].len();
     if threads <= 1 || n < WORTH / 8 {

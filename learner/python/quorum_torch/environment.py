@@ -8,7 +8,7 @@ from . import PROTOCOL, SetupError
 # This package comes with Quorum's wheel, or on its own beside executables that Cargo has built.
 if any(metadata.distributions(name="quorum-vlm")):
     DISTRIBUTION = "quorum-vlm"
-    INSTALL = "install Quorum's wheel or git URL again with the extra [torch] or [gpu], as docs/gpu.md shows"
+    INSTALL = "install Quorum's wheel or git URL again with the extra [torch] or [gpu], as docs/clusters/gpus.md shows"
 else:
     DISTRIBUTION = "quorum-torch"
     INSTALL = f"in Quorum's source directory, run: {sys.executable} -m pip install ./learner/python"

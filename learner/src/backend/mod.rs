@@ -48,7 +48,7 @@ pub(crate) trait Backend {
     fn update_teacher(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError>;
 
     /// Prepares the weights for publishing as version `cx.step`, and returns their digest.
-    fn seal(&mut self, cx: Context<'_>) -> Result<String, LearnerError>;
+    fn prepare_to_publish(&mut self, cx: Context<'_>) -> Result<String, LearnerError>;
 
     /// Hands the sealed version to the coordinator.
     /// A teacher goes first, so that it is there whenever the version's leases are granted.

@@ -174,7 +174,7 @@ impl Backend for Native {
         Ok(())
     }
 
-    fn seal(&mut self, cx: Context<'_>) -> Result<String, LearnerError> {
+    fn prepare_to_publish(&mut self, cx: Context<'_>) -> Result<String, LearnerError> {
         let chunks: Vec<&[f32]> = self.weights.chunks(FINITE_CHECK_CHUNK).collect();
         let finite_by_chunk = each(&chunks, |chunk| chunk.iter().all(|weight| weight.is_finite()), || false);
         if finite_by_chunk.contains(&false) {

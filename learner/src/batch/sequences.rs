@@ -43,6 +43,7 @@ pub(super) fn select_sequences(
     // Classify before scaling, so that a group of weight 0 still counts in the mean and the KL term, like one of small
     // weight.
     let usage = classify(&sequences);
+    // These groups have the same majority without their images, so the user may want them to count less.
     if head.same_blind.contains(&group.slot) {
         for sequence in &mut sequences {
             sequence.advantage *= config.objective.blind_weight;
@@ -51,7 +52,8 @@ pub(super) fn select_sequences(
     Ok((usage, sequences))
 }
 
-/// Whether a group that is rewarded by its own vote falls below the agreement gate that applies after a rollback.
+/// After a rollback, a group that is rewarded by its own vote needs a higher agreement to be trained on. Returns
+/// whether this group has less than that.
 pub(super) fn is_below_gate(group: &v1::GroupMsg, rollbacks: u32, config: &RunConfig) -> Result<bool, WireError> {
     if rollbacks == 0 || !config.rewards_by_own_vote() || group.completions.is_empty() {
         return Ok(false);

@@ -104,7 +104,7 @@ pub fn check_ranges(
     if ranges.len() == world && ordered && ranges.last().is_some_and(|r| r.end <= total) {
         return Ok(());
     }
-    let reason = format!("{} stretches for {world} ranks and {total} elements do not fit", ranges.len());
+    let reason = format!("{} shards for {world} ranks and {total} elements do not fit", ranges.len());
     Err(CollectiveError::Arguments { operation, reason })
 }
 

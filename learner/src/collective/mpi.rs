@@ -77,7 +77,7 @@ fn counts(lengths: impl Iterator<Item = usize>) -> (Vec<c_int>, Vec<c_int>) {
     lengths.map(of).unzip()
 }
 
-/// The part of a stretch that travels in one call: `STAGE` elements are shared among the ranks.
+/// The part of a shard that travels in one call: `STAGE` elements are shared among the ranks.
 fn cut(range: &Range<usize>, at: usize, piece: usize) -> Range<usize> {
     (range.start + at).min(range.end)..(range.start + at + piece).min(range.end)
 }

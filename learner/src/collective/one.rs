@@ -64,7 +64,7 @@ fn copy(operation: &'static str, from: Option<&[f32]>, to: Option<&mut [f32]>) -
 }
 
 #[cfg(test)]
-#[allow(clippy::single_range_in_vec_init)] // one rank has one stretch
+#[allow(clippy::single_range_in_vec_init)] // one rank has one shard
 mod tests {
     use super::*;
 

@@ -35,11 +35,11 @@ fn value(rank: usize, i: usize) -> f32 {
 }
 
 #[test]
-fn sums_stretches_and_messages_arrive() {
-    if !inside("nccl::sums_stretches_and_messages_arrive") {
+fn sums_shards_and_messages_arrive() {
+    if !inside("nccl::sums_shards_and_messages_arrive") {
         return;
     }
-    // The last stretch is shorter, or empty; the last case goes over the GPU in several pieces.
+    // The last shard is shorter, or empty; the last case goes over the GPU in several pieces.
     let small = 2 * BLOCK + 17;
     for (world, total) in [(1, small), (2, small), (3, small), (2, 9_000_017)] {
         let ranges = &shares(total, world);

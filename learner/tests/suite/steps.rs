@@ -257,7 +257,7 @@ fn supervised_tuning_lowers_its_loss() {
 }
 
 #[test]
-fn only_what_the_teacher_is_paid_for_is_imitated() {
+fn only_what_the_teacher_is_rewarded_for_is_imitated() {
     let mut config = training();
     config.objective.kind = ObjectiveKind::Imitation;
     config.teacher.samples = 4;

@@ -1,5 +1,17 @@
 //! Families that only PyTorch and inference servers compute. Their tensors are those of the checkpoint's files, and
 //! their images go to the checkpoint's own processor, unless they have the tower of a family that we compute.
+//!
+//! These limits apply to them.
+//!
+//! - Tensors are listed from the checkpoint's files, so `plan` needs the weights to estimate memory. Its figure for
+//!   activations is rough, and `--device auto` does not check that they fit.
+//! - Routers get no load-balancing loss. An audio tower is exported unchanged.
+//! - Gemma's images go to the checkpoint's own processor, in the server and in the learner. Pixel bounds and
+//!   pan-and-scan are refused, and prompt lengths assume the most tokens an image can take. The learner holds a step's
+//!   images at full size, so shrink very large ones first.
+//! - Gemma's decoder computes a prompt once for each response.
+//! - vLLM's CPU build attends causally inside an image, unlike transformers, so its log-probs for Gemma 3 differ from
+//!   the learner's. It also misreads experts after a weight update, so Quorum refuses it for those models.
 
 use super::{Arithmetic, Decoder, DecoderDefaults, Family, HeadDim, Tower, qwen3_5, qwen3_vl};
 

@@ -1,5 +1,16 @@
 //! Families of checkpoints, a file each: how their `config.json` is read and becomes a description of their parts
 //! ([`crate::spec`]), and what GGUF calls them.
+//!
+//! Quorum refuses quantised or pickled weights, unmerged PEFT adapters (also in a sub-folder other than
+//! `checkpoint-N`), video, and RoPE scaling other than linear, dynamic, Llama 3 and YaRN. In the families that it
+//! computes itself, it also refuses active sliding windows, `mlp_bias` and non-standard activations. `quorum plan`
+//! checks a checkpoint and names the problem.
+//!
+//! LoRA adapts attention and dense MLPs, but not experts or the projections of Qwen3.5's Gated DeltaNet. To train
+//! Qwen3.5 on GPUs, also install `flash-linear-attention`, without which transformers uses a slow delta rule.
+//!
+//! SigLIP 2's NaFlex checkpoints and those of open_clip, such as BioCLIP, are refused. A contrastive model needs a
+//! `tokenizer.json`.
 
 pub(crate) mod contrastive;
 mod decoder;

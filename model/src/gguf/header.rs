@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 const MAGIC: &[u8] = b"GGUF";
 /// Smallest key-value pair: an empty key, a type and one byte.
-const LEAST_PAIR: usize = 13;
+const MIN_PAIR: usize = 13;
 /// Smallest tensor entry: an empty name, one dimension, type and offset.
-const LEAST_TENSOR: usize = 32;
+const MIN_TENSOR: usize = 32;
 
 /// A parsed file, borrowing from its bytes.
 #[derive(Debug)]
@@ -41,14 +41,14 @@ impl<'a> GgufFile<'a> {
         cursor.take(4, "the magic number")?;
         check_version(cursor.u32("the version")?)?;
         let tensors = cursor.count(0, "tensors")?;
-        let pairs = cursor.count(LEAST_PAIR, "metadata entries")?;
+        let pairs = cursor.count(MIN_PAIR, "metadata entries")?;
         let mut metadata = Metadata::default();
         for _ in 0..pairs {
             let key = cursor.string("a metadata key")?;
             let kind = cursor.u32("a metadata type")?;
             metadata.insert(key, cursor.value(kind, key)?)?;
         }
-        if tensors > cursor.remaining() / LEAST_TENSOR {
+        if tensors > cursor.remaining() / MIN_TENSOR {
             let left = cursor.remaining();
             return Err(GgufError::Truncated(format!("it declares {tensors} tensors, but {left} bytes are left")));
         }

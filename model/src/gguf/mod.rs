@@ -1,4 +1,17 @@
 //! Import of GGUF files: a quantised text model becomes a Hugging Face checkpoint. Only reading; nothing writes GGUF.
+//!
+//! An import writes a Hugging Face directory with the dequantised weights in bf16, or exactly with `--dtype f32`. It
+//! cannot recover the weights from before quantisation. For a split model, name any part. If the file has no chat
+//! template, add a `chat_template.jinja` afterwards.
+//!
+//! - Format: GGUF 2 and 3, little-endian.
+//! - Architecture: `llama`, `qwen2`, `qwen3`.
+//! - Tensor types: F32, F16, BF16, Q4_0, Q4_1, Q5_0, Q5_1, Q8_0, Q2_K to Q6_K, IQ4_NL.
+//! - Tokenizer: `llama`, or `gpt2` with the pre-tokenizer `qwen2`, `deepseek-r1-qwen`, `smollm`, `llama-bpe`, `gpt-2`
+//!   or `default`.
+//!
+//! Some converters store a separately quantised output matrix for a tied model. The import keeps it, so the model
+//! becomes untied and has more parameters than the original.
 
 mod contents;
 mod cursor;

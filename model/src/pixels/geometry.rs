@@ -28,7 +28,7 @@ pub fn smart_resize(
             "{width}×{height} pixels: one side is more than {MAX_ASPECT} times the other; crop or pad it"
         )));
     }
-    // Half to even, and a side may become 0 here: the min_pixels branch mends that.
+    // Half to even, and a side may become 0 here: the min_pixels branch fixes that.
     let round = |side: f64| (side / f).round_ties_even() * f;
     let mut out_h = round(h);
     let mut out_w = round(w);

@@ -1,5 +1,11 @@
 //! An image as square tiles and a thumbnail of the whole, with the sizes and roundings of transformers' image
 //! processors.
+//!
+//! InternVL3 picks a grid of 1 to 12 tiles of 448 pixels by aspect ratio, and adds a view of the whole if there are
+//! several. Each takes 256 tokens.
+//!
+//! Tile sizes come from the checkpoint, so `data.min_pixels` and `data.max_pixels` are refused. The default lease and
+//! step deadlines grow with the number of tiles.
 
 use super::resize::{BICUBIC, BILINEAR, LANCZOS, resize_with};
 use crate::config::VisionConfig;

@@ -230,7 +230,7 @@ fn configs() -> Vec<BrokenConfig> {
         case(
             "qwen3_vl",
             |c| c["text_config"]["quantization_config"] = json!({"quant_method": "gptq"}),
-            "`text_config.quantization_config`|(gptq)|without the ending -GPTQ",
+            "`text_config.quantization_config`|(gptq)|without the suffix -GPTQ",
         ),
     ]
 }

@@ -54,7 +54,7 @@ impl Needs {
 }
 
 /// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what
-/// docs/gpu.md asks for and the command leaves out.
+/// deploy/README.md asks for and the command leaves out.
 pub(super) fn complete_command(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
     let address = url.trim_start_matches("http://");
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "80"));

@@ -1,5 +1,5 @@
 //! vLLM's routes and flags, which tests/vllm_source.py checks against its source. The server must be started as in
-//! docs/gpu.md; errors name any missing setting.
+//! deploy/README.md; errors name any missing setting.
 
 use super::dialect::{
     Dialect, DialectSpec, LONG_TIMEOUT, Labelled, Response, SHORT_TIMEOUT, ServerError, ServerRequest, Source,

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The round trip from which on leasing ahead pays off.
+/// Leasing ahead is worthwhile if a round trip takes at least this long.
 const DISTANT: Duration = Duration::from_millis(5);
 /// The next batch is leased this many times as early as fetching it should take.
 const MARGIN: f64 = 2.0;

@@ -1,4 +1,8 @@
-//! One engine's round: it samples a set of leases, is topped up as responses end, and has its answers submitted.
+//! One engine's *round*, in which it samples a set of leases and submits each group as soon as it is complete.
+//!
+//! With continuous batching, the engine is *topped up*: as responses finish and make room in its batch, the round
+//! leases more prompts. Each prompt holds a [`Share`] of the engine's [`Capacity`], which it gives back as its
+//! responses end.
 
 use super::{POLL, Serving};
 use crate::capacity::{Capacity, Share};
@@ -21,17 +25,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Top-ups stop once a lease has used this fraction of its deadline, because long responses decode faster in a
-/// shrinking batch.
+/// Top-ups stop once a lease has used this fraction of its deadline, so that the batch shrinks. Its remaining
+/// long responses then decode faster, and meet their deadline.
 const TOP_UP_WINDOW: f64 = 1.0 / 3.0;
-/// Lease polls per heartbeat interval for a partial-rollout engine that got no prompts.
-/// They come with the learner's next version.
+/// With partial rollouts, an engine that got too few prompts asks again this many times in each heartbeat interval,
+/// because the learner's next version makes more prompts available.
 const POLLS_PER_HEARTBEAT: f64 = 4.0;
 
-/// More leases for a running engine, and the pause before its next request (`None` = stop requesting).
+/// More leases for a running engine.
 #[derive(Default)]
 struct TopUp {
     leases: Vec<v1::LeaseGrant>,
+    /// How long to wait before asking for more. With `None`, the round asks no more.
     next_pause: Option<Duration>,
 }
 
@@ -57,9 +62,14 @@ impl ReadyBatch {
 }
 
 impl Serving {
-    /// Samples one set of leases, version by version; with partial rollouts, training leases of all versions run
-    /// together. An engine that got a full batch is topped up until `closing`. Topping up one that got less would hold
-    /// up the others.
+    /// Samples a set of leases, one version of the weights after another. With partial rollouts, a step's leases of all
+    /// versions run together.
+    ///
+    /// Only an engine that got a full batch is topped up. A smaller batch means that prompts are scarce, and the other
+    /// engines need them. Top-ups end when `closing` is cancelled.
+    ///
+    /// An engine with static batches (`Batching::Whole`) cannot be topped up. If the coordinator is far away, it
+    /// fetches its next batch while it samples instead.
     pub(super) async fn run_round(
         &self,
         engine: &EngineHandle,
@@ -83,43 +93,46 @@ impl Serving {
             if is_full && is_last && engine.batching == Batching::Whole && self.is_coordinator_distant() {
                 return self.run_with_next_batch_ready(engine, part, received, closing).await;
             }
-            let topped_up = is_full && is_last && engine.batching != Batching::Whole;
-            self.run_batches(engine, part, received, topped_up.then_some(closing)).await?;
+            let takes_top_ups = is_full && is_last && engine.batching != Batching::Whole;
+            self.run_with_top_ups(engine, part, received, takes_top_ups.then_some(closing)).await?;
         }
         Ok(())
     }
 
-    /// Samples leases, oldest version first. With `closing`, also leases more as capacity frees up, until it is
-    /// cancelled.
-    async fn run_batches(
+    /// Samples the `initial` leases, which are sorted by version. If `closing` is given, it also tops the engine up
+    /// until that token is cancelled.
+    async fn run_with_top_ups(
         &self,
         engine: &EngineHandle,
-        first: &[v1::LeaseGrant],
+        initial: &[v1::LeaseGrant],
         received: Instant,
         closing: Option<&CancellationToken>,
     ) -> Result<(), WorkerError> {
-        let Some(mut version) = first.last().map(|lease| lease.version) else { return Ok(()) };
-        let deadline_seconds = first.iter().map(|lease| lease.deadline_seconds).fold(f64::INFINITY, f64::min);
+        let Some(mut version) = initial.last().map(|lease| lease.version) else { return Ok(()) };
+        let deadline_seconds = initial.iter().map(|lease| lease.deadline_seconds).fold(f64::INFINITY, f64::min);
         let capacity = Capacity::new(self.prompts_per_engine());
-        let start_batch = |leases: &[v1::LeaseGrant], received: Instant| {
+        // The leases of one version that arrive together form a job. Its future returns the time at which it was
+        // leased.
+        let start_job = |leases: &[v1::LeaseGrant], received: Instant| {
             let with_shares = leases.iter().map(|lease| (lease.clone(), capacity.take())).collect();
-            self.run_batch(engine, with_shares, received).map_ok(move |()| received)
+            self.run_job(engine, with_shares, received).map_ok(move |()| received)
         };
         let partial = engine.batching == Batching::Partial;
         let request_top_up =
             |version, pause| closing.map(|closing| Box::pin(self.top_up(&capacity, version, partial, pause, closing)));
 
-        let versions = first.chunk_by(|a, b| a.version == b.version);
-        let mut batches: FuturesUnordered<_> = versions.map(|part| start_batch(part, received)).collect();
-        // When each running batch was leased, oldest first.
-        let mut leased_at = vec![received; batches.len()];
+        let versions = initial.chunk_by(|a, b| a.version == b.version);
+        let mut jobs: FuturesUnordered<_> = versions.map(|part| start_job(part, received)).collect();
+        // When each running job was leased, oldest first.
+        let mut leased_at = vec![received; jobs.len()];
         let mut top_up_call = request_top_up(version, Duration::ZERO);
+        // The loop ends when no job is running and no top-up is being requested.
         loop {
             tokio::select! {
                 biased;
-                Some(done) = batches.next() => {
-                    let received = done?;
-                    let position = leased_at.partition_point(|&time| time < received);
+                Some(done) = jobs.next() => {
+                    let job_leased_at = done?;
+                    let position = leased_at.partition_point(|&time| time < job_leased_at);
                     leased_at.remove(position);
                 }
                 Some(leased) = OptionFuture::from(top_up_call.as_mut()) => {
@@ -128,7 +141,7 @@ impl Serving {
                     self.vitals.leases.fetch_add(leases.len() as u32, Ordering::Relaxed);
                     for part in leases.chunk_by(|a, b| a.version == b.version) {
                         version = version.max(part[0].version);
-                        batches.push(start_batch(part, now));
+                        jobs.push(start_job(part, now));
                         leased_at.push(now);
                     }
 
@@ -144,8 +157,8 @@ impl Serving {
         }
     }
 
-    /// After `pause`, leases prompts for the capacity freed by finished responses.
-    /// An empty engine leases as an idle one instead.
+    /// Waits for `pause`, and then leases as many prompts as finished responses have made room for. If the engine has
+    /// become empty, it leases nothing, so that the round ends and the main loop leases a whole batch.
     async fn top_up(
         &self,
         capacity: &Capacity,
@@ -157,13 +170,14 @@ impl Serving {
         if !pause.is_zero() {
             let _ = tokio::time::timeout(pause, capacity.emptied()).await;
         }
-        let credit = capacity.credit().await;
-        if closing.is_cancelled() || credit == self.prompts_per_engine() {
+        // This waits until there is room for several prompts, and returns their number.
+        let room = capacity.credit().await;
+        if closing.is_cancelled() || room == self.prompts_per_engine() {
             return Ok(TopUp::default());
         }
 
-        let leases = self.lease(credit, Some(version), partial).await?.leases;
-        let next_pause = if leases.len() as u32 == credit {
+        let leases = self.lease(room, Some(version), partial).await?.leases;
+        let next_pause = if leases.len() as u32 == room {
             Some(Duration::ZERO)
         } else if partial {
             Duration::try_from_secs_f64(self.session.config.cluster.heartbeat_seconds / POLLS_PER_HEARTBEAT).ok()
@@ -173,8 +187,8 @@ impl Serving {
         Ok(TopUp { leases, next_pause })
     }
 
-    /// Sends leases of one version to the engine, and submits each answer as it arrives.
-    async fn run_batch(
+    /// Fetches and samples leases of one version.
+    async fn run_job(
         &self,
         engine: &EngineHandle,
         leases: Vec<(v1::LeaseGrant, Share)>,
@@ -186,7 +200,7 @@ impl Serving {
         }
     }
 
-    /// Fetches the weights and the images for leases of one version, both at once. A prompt whose image cannot be had
+    /// Fetches the weights and the images for leases of one version, both at once. A prompt whose image is unavailable
     /// is reported as failed. Returns `None` if the coordinator no longer has that version.
     pub(super) async fn fetch_batch(
         &self,
@@ -199,6 +213,7 @@ impl Serving {
         let fetch_images = self.images.fetch_together(&self.session, &hashes).err_into();
         let (weights, images) = try_join(self.fetch_weights(first), fetch_images).await?;
         let Some(weights) = weights else {
+            // The run has moved past that version, so these leases are outdated.
             self.vitals.leases.fetch_sub(leases.len() as u32, Ordering::Relaxed);
             return Ok(None);
         };
@@ -213,6 +228,7 @@ impl Serving {
         Ok(Some(ReadyBatch { weights, prompts, received }))
     }
 
+    /// Gives a batch to the engine, and submits the groups as they are finished.
     pub(super) async fn sample_batch(&self, engine: &EngineHandle, batch: ReadyBatch) -> Result<(), WorkerError> {
         let ReadyBatch { weights, prompts, received } = batch;
         let mut tasks = Vec::with_capacity(prompts.len());
@@ -229,6 +245,7 @@ impl Serving {
         let mut answers = answers.ready_chunks(SUBMISSIONS);
         while let Some(ready) = answers.next().await {
             let ready = ready.into_iter().collect::<Result<Vec<_>, _>>().map_err(|_| WorkerError::EngineGone)?;
+            // `Lost` means that the engine or its server has died.
             let lost = ready.iter().find_map(|(_, answer)| match answer {
                 Generated::Lost(reason) => Some(reason.clone()),
                 _ => None,
@@ -242,7 +259,7 @@ impl Serving {
     }
 
     /// Sends answers in the background, so that the next lease need not wait for them.
-    /// Their leases count as held until then.
+    /// The heartbeats count these leases as held until the coordinator has replied.
     fn submit(&self, answers: Vec<(v1::LeaseGrant, Generated)>, received: Instant, seconds: f64) {
         let longest = answers.iter().map(|(grant, _)| grant.deadline_seconds).fold(0.0, f64::max);
         let deadline = received + Duration::try_from_secs_f64(longest).unwrap_or(POLL);

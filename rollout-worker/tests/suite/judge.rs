@@ -75,7 +75,7 @@ fn a_judgement_depends_on_its_response_alone() {
 }
 
 #[test]
-fn only_what_is_paid_is_judged() {
+fn only_what_is_rewarded_is_judged() {
     for (kind, set) in [
         (v1::Purpose::EvalSampled, &[][..]),
         (v1::Purpose::Blind, &[]),

@@ -105,7 +105,7 @@ fn a_run_that_a_moving_average_teaches_ends_with_the_same_bits() {
 }
 
 #[test]
-fn a_run_that_a_moving_average_pays_ends_with_the_same_bits() {
+fn a_run_that_a_moving_average_rewards_ends_with_the_same_bits() {
     let teacher = ["teacher.samples=4", "teacher.every=1", "teacher.rate=0.5", "optim.learning_rate=3e-4"];
     survives(&teacher);
     survives(&["teacher.samples=4"]);

@@ -19,7 +19,7 @@ fn stdout_of(output: &Output) -> String {
 }
 
 #[test]
-fn every_reward_of_a_run_is_paid_again_by_its_own_rule() {
+fn every_reward_of_a_run_is_computed_again_by_its_own_rule() {
     let scratch = tempfile::tempdir().unwrap();
     let rules: [&[&str]; 12] = [
         &[],
@@ -58,7 +58,7 @@ fn labels_that_name_no_row_of_unlabelled_data_are_reported() {
 }
 
 #[test]
-fn a_run_is_asked_what_it_paid_and_would_have_paid() {
+fn a_run_is_asked_what_it_rewarded_and_would_have_rewarded() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
     Cluster::fresh(&dir, 1, &["eval.enabled=false", "run.steps=2", "vote.band_low=0"]).finish(LIMIT);

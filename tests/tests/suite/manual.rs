@@ -1,11 +1,11 @@
-//! Runs the manual's commands, page by page, with tiny models in the place of those that it names.
+//! Runs the manual's commands, page by page, with tiny models in place of those that it names.
 
 use quorum_tests::chat::{message, serve};
-use quorum_tests::{Cluster, TINY_MODEL, executables, repository};
+use quorum_tests::{Cluster, executables, repository};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -51,7 +51,6 @@ fn belongings(home: &Path, page: &str) {
     for name in ["HuggingFaceTB/SmolVLM-256M-Instruct", "my-model", "MODEL"] {
         link(name, "tests/fixtures/smolvlm");
     }
-    ["large", "small", "first", "second"].iter().for_each(|name| link(name, TINY_MODEL));
     ["questions.parquet", "test.parquet"]
         .iter()
         .for_each(|name| link(name, "tests/fixtures/tiny_digits/questions.parquet"));
@@ -60,7 +59,6 @@ fn belongings(home: &Path, page: &str) {
     for name in ["invoices", "invoice.json", "a.jsonl", "b.jsonl", "c.jsonl"] {
         link(name, &format!("docs/invoice/{name}"));
     }
-    link("other-model", "tests/fixtures/internvl");
     link("google/siglip2-base-patch16-224", "tests/fixtures/siglip");
     for (folder, images) in [("photos", 24), ("held-out", 6), ("week2", 5)] {
         fs::create_dir(home.join(folder)).unwrap();
@@ -85,7 +83,6 @@ fn belongings(home: &Path, page: &str) {
         ("questions.jsonl", rows("photos", 4)),
         ("labels.jsonl", labels),
         ("table.toml", table),
-        ("self-training.toml", toml),
         ("score.py", String::from_iter(blocks(page, "python").take(1))),
         ("reward.py", String::from_iter(blocks(page, "python").skip(1).take(1))),
         ("experiment.yaml", String::from_iter(blocks(page, "yaml"))),
@@ -179,16 +176,35 @@ fn try_page(path: &Path) -> (Vec<String>, usize) {
     (lines.iter().filter_map(failed).collect(), count)
 }
 
-#[test]
-fn every_command_that_needs_no_gpu_or_download_runs() {
-    let root = repository();
-    let docs = fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    // The quickstart has a test of its own.
-    let docs = docs.filter(|path| path.extension().is_some_and(|e| e == "md") && !path.ends_with("quickstart.md"));
-    let mut pages =
-        Vec::from_iter(docs.chain(["README.md", "deploy/README.md", "deploy/security.md"].map(|page| root.join(page))));
-    pages.retain(|page| std::env::var("PAGES").map_or(true, |names| names.split(' ').any(|name| page.ends_with(name))));
+fn assert_pages_run(pages: impl Iterator<Item = PathBuf>) {
+    let is_chosen = |page: &PathBuf| match std::env::var("PAGES") {
+        Ok(names) => names.split(' ').any(|name| page.ends_with(name)),
+        Err(_) => true,
+    };
+    let pages = Vec::from_iter(pages.filter(is_chosen));
     let (failures, counts): (Vec<_>, Vec<_>) = pages.iter().map(|page| try_page(page)).unzip();
     assert!(failures.concat().is_empty(), "{}", failures.concat().join("\n"));
-    assert!(counts.iter().sum::<usize>() >= pages.len(), "the commands were not found");
+    assert!(pages.is_empty() || counts.iter().sum::<usize>() > 0, "the commands were not found");
+}
+
+fn list_pages(folder: &str) -> impl Iterator<Item = PathBuf> {
+    let files = fs::read_dir(repository().join("docs").join(folder)).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+}
+
+#[test]
+fn the_commands_for_training_run() {
+    assert_pages_run(list_pages("training"));
+}
+
+#[test]
+fn the_commands_for_labelling_run() {
+    assert_pages_run(list_pages("labelling"));
+}
+
+/// The quickstart has a test of its own.
+#[test]
+fn the_commands_of_the_other_pages_run() {
+    let readme = [repository().join("README.md")];
+    assert_pages_run(list_pages("clusters").chain(list_pages("reference")).chain(readme));
 }

@@ -33,7 +33,7 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
-fn recipes_that_pay_rollouts_end_with_the_same_bits() {
+fn recipes_that_reward_rollouts_end_with_the_same_bits() {
     ends_the_same("mm_upt", &[]);
     ends_the_same("grpo", &[TINY_LABELS]);
     ends_the_same("ttrl", &["rollout.prompts_per_step=2"]);

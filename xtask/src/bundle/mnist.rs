@@ -48,7 +48,7 @@ impl Scans {
 
 fn body(path: &Path, magic: u32, header: usize) -> Result<Vec<u8>> {
     let all = fs::read(path).with_context(|| {
-        format!("cannot read {}; docs/data.md says where the MNIST files come from", path.display())
+        format!("cannot read {}; assets/README.md says where the MNIST files come from", path.display())
     })?;
     let found = all.first_chunk::<4>().map(|b| u32::from_be_bytes(*b));
     ensure!(

@@ -43,7 +43,7 @@ fn render(dir: &Path, params: &Params, warmup: &[Item]) -> Result<String> {
     writeln!(out, "\n## How it was made")?;
     writeln!(
         out,
-        "`cargo run --release -p xtask -- bundle-data --mnist DIR --out assets/data` (docs/data.md says how to get \
+        "`cargo run --release -p xtask -- bundle-data --mnist DIR --out assets/data` (assets/README.md says how to get \
          DIR) gives the same bytes again. Parameters:"
     )?;
     writeln!(out, "\n```json\n{}\n```", serde_json::to_string_pretty(params)?)?;

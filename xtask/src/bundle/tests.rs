@@ -126,7 +126,7 @@ fn several_questions_about_an_image_ask_for_different_things() {
 fn missing_and_wrong_files_are_named() {
     let empty = tempfile::tempdir().unwrap();
     let message = format!("{:#}", generate(&empty, &[]).err().unwrap());
-    assert!(message.contains("train-images-idx3-ubyte") && message.contains("docs/data.md"), "{message}");
+    assert!(message.contains("train-images-idx3-ubyte") && message.contains("assets/README.md"), "{message}");
     let bad = mnist(10);
     fs::write(bad.path().join("t10k-labels-idx1-ubyte"), b"\x1f\x8b gzip").unwrap();
     assert!(format!("{:#}", generate(&bad, &[]).err().unwrap()).contains("still compressed"));

@@ -37,7 +37,7 @@ pub struct Test {
 /// What a test is taken to need before it was timed.
 const UNTIMED_SECONDS: f64 = 240.0;
 /// Of memory for one process: a mutant may fill a vector without end.
-const MOST_BYTES: u64 = 6 << 30;
+const MAX_BYTES: u64 = 6 << 30;
 
 /// Runs each test without a mutant. Results are cached beside the test executable until it, or an executable that it
 /// may start, is rebuilt.
@@ -124,7 +124,7 @@ impl Test {
         let output = File::options().append(true).open(log.path())?;
         let mut child = Command::new("timeout")
             .args(["--signal=KILL", &self.deadline().to_string(), "prlimit", "--core=0"])
-            .args([format!("--data={MOST_BYTES}"), format!("--cpu={}", (8.0 * self.seconds + 0.5).ceil())])
+            .args([format!("--data={MAX_BYTES}"), format!("--cpu={}", (8.0 * self.seconds + 0.5).ceil())])
             .arg(&self.program.path)
             .args(["--exact", &self.name])
             .current_dir(&self.program.folder)

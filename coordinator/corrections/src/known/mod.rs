@@ -93,11 +93,15 @@ pub fn attach(inputs: &mut RunInputs) -> Result<Attached, PrepareError> {
     Ok(attached)
 }
 
-/// Without a list, a slip in the known labels shows only beside the voters' answers, so this checks them again.
+quorum_core::renamed! {
+    fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> = check_for_typos;
+}
+
+/// Without a list, a typo in the known labels shows only beside the voters' answers, so this checks them again.
 ///
 /// # Errors
-/// A table has a word that may be a mark or a slip.
-pub fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> {
+/// A table has a word that may be a remark such as "ok", or a typo.
+pub fn check_for_typos(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> {
     if inputs.known_labels.is_empty() || !inputs.config.data.choices.is_empty() {
         return Ok(());
     }

@@ -25,7 +25,7 @@ pub(super) struct Written {
     pub text: String,
     /// Where it stands, for messages.
     pub place: String,
-    /// A folder is made on purpose, so its name is never taken for a slip.
+    /// A folder is made on purpose, so its name is never taken for a typo.
     pub is_folder: bool,
 }
 

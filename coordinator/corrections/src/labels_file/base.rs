@@ -3,8 +3,8 @@
 use super::lineage::Descent;
 use super::revisions::Revisions;
 
-/// How much each finding speaks against a revision. People change labels, but hardly their confidence or source.
-const OTHER_MARKS: usize = 10;
+/// How much each finding counts against a revision. People change labels, but hardly their confidence or source.
+const OTHER_PROVENANCE: usize = 10;
 const OTHER_MODEL_LABEL: usize = 3;
 const OTHER_PERSONS_LABEL: usize = 1;
 const OUTDATED: usize = 1;
@@ -15,20 +15,20 @@ const TYPED_BACK: usize = 5;
 pub(super) struct Comparison {
     pub revision: usize,
     pub row: usize,
-    pub has_marks: bool,
+    pub has_provenance: bool,
     pub has_list_hash: bool,
     pub has_label: bool,
     /// Whether a voter's column in the line has the revision's label.
     pub is_voted: bool,
     pub by_person: bool,
-    /// Whether it is a list that has no line in its own file, and so no marks.
+    /// Whether it is a list that has no line in its own file, and so no provenance.
     pub lacks_items: bool,
 }
 
 impl Comparison {
     fn cost(&self) -> usize {
         match self {
-            Self { has_marks: false, .. } => OTHER_MARKS,
+            Self { has_provenance: false, .. } => OTHER_PROVENANCE,
             Self { has_label: true, .. } => 0,
             Self { by_person: true, .. } => OTHER_PERSONS_LABEL,
             Self { by_person: false, .. } => OTHER_MODEL_LABEL,
@@ -38,9 +38,9 @@ impl Comparison {
 
 pub(super) struct Base {
     revision: usize,
-    /// A revision that is not outdated and whose marks fit as well, if an older one was chosen.
+    /// A revision that is not outdated and whose provenance fits as well, if an older one was chosen.
     rival: Option<usize>,
-    /// The older revisions whose marks fit all lines that have items.
+    /// The older revisions whose provenance fits all lines that have items.
     possible: Vec<usize>,
 }
 
@@ -48,11 +48,11 @@ impl Base {
     /// `lines` has the comparisons of each line of one file.
     pub fn find(lines: &[&[Comparison]], revisions: &Revisions) -> Self {
         let sum_costs = |&revision: &usize| {
-            let costs = lines.iter().map(|line| select(line, revision).map_or(OTHER_MARKS, Comparison::cost));
+            let costs = lines.iter().map(|line| select(line, revision).map_or(OTHER_PROVENANCE, Comparison::cost));
             costs.sum::<usize>() + if revision < revisions.published { OUTDATED } else { 0 }
         };
         let find_cheapest = |first: usize| (first..revisions.all.len()).rev().min_by_key(sum_costs).unwrap_or(first);
-        let count_marked = |revision: usize| lines.iter().filter(|line| has_marks(line, revision)).count();
+        let count_marked = |revision: usize| lines.iter().filter(|line| has_provenance(line, revision)).count();
         let cheapest = find_cheapest(0);
         let current = find_cheapest(revisions.published);
         let possible = (0..revisions.published).filter(|&revision| fits_items(lines, revision)).collect();
@@ -71,7 +71,7 @@ impl Base {
         let is_base = |comparison: &Comparison| comparison.revision == self.revision;
         // A line may have been pasted in from another copy.
         let likeliest =
-            line.iter().max_by_key(|c| (c.has_marks && is_base(c), c.has_marks, c.has_label, is_base(c)))?;
+            line.iter().max_by_key(|c| (c.has_provenance && is_base(c), c.has_provenance, c.has_label, is_base(c)))?;
         let rival = self.rival.and_then(|rival| select(line, rival));
         let is_added_later = self.possible.iter().any(|&revision| select(line, revision).is_none());
         Some(Descent {
@@ -87,13 +87,13 @@ fn select(line: &[Comparison], revision: usize) -> Option<&Comparison> {
     line.iter().find(|comparison| comparison.revision == revision)
 }
 
-fn has_marks(line: &[Comparison], revision: usize) -> bool {
-    select(line, revision).is_some_and(|comparison| comparison.has_marks)
+fn has_provenance(line: &[Comparison], revision: usize) -> bool {
+    select(line, revision).is_some_and(|comparison| comparison.has_provenance)
 }
 
 fn fits_items(lines: &[&[Comparison]], revision: usize) -> bool {
-    let mut telling = lines.iter().filter(|line| line.iter().any(|c| c.has_marks && !c.lacks_items));
-    telling.all(|line| has_marks(line, revision)) && lines.iter().any(|line| has_marks(line, revision))
+    let mut telling = lines.iter().filter(|line| line.iter().any(|c| c.has_provenance && !c.lacks_items));
+    telling.all(|line| has_provenance(line, revision)) && lines.iter().any(|line| has_provenance(line, revision))
 }
 
 /// Whether the labels of the `older` revision came with a copy of it, and were not typed into the `current` one.

@@ -44,7 +44,7 @@ struct Vocabulary<'a> {
     answers: HashSet<&'a str>,
     /// Those that still stand in a line as they were written, so that no spreadsheet has rewritten them.
     intact: HashSet<&'a str>,
-    /// What tells a new answer from a slip.
+    /// What tells a new answer from a typo.
     in_use: AnswersInUse,
 }
 
@@ -123,7 +123,7 @@ impl LabelsFile {
         Ok(edits)
     }
 
-    /// Whether a label is back at an earlier one, with no mark that shows the line to be new.
+    /// Whether a label is back at an earlier one, with no provenance that shows the line to be new.
     fn may_be_old_copy(&self, line: &TracedLine, label: &KnownLabel) -> bool {
         let written = &line.history.written;
         let source = written.source(&self.revisions.all[line.descent.revision].credit);

@@ -50,7 +50,7 @@ pub(super) fn trace(table: &Table, revisions: &Revisions) -> Result<Vec<Option<D
     let choose = |(line, comparisons): (usize, &Vec<Comparison>)| {
         bases.get(&table.find_list_file(line))?.trace_line(comparisons)
     };
-    let strange = lines.iter().filter(|all| !all.is_empty() && all.iter().all(|c| !c.has_marks)).count();
+    let strange = lines.iter().filter(|all| !all.is_empty() && all.iter().all(|c| !c.has_provenance)).count();
     let is_models = |line: &usize| table.get(*line, "source").is_some_and(|source| is_credit(&source));
     if 2 * strange > lines.len() && 2 * (0..table.len()).filter(is_models).count() > lines.len() {
         return Err("most of its confidences are not those that its run wrote".into());
@@ -83,7 +83,7 @@ fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) ->
             row,
             lacks_items,
             is_voted: cells.label.as_ref().is_some_and(|label| votes.contains(label)),
-            has_marks: source.as_ref().is_none_or(|source| may_become(own_source, source))
+            has_provenance: source.as_ref().is_none_or(|source| may_become(own_source, source))
                 && confidence.as_ref().is_none_or(|confidence| has_confidence(cells, confidence)),
             has_list_hash: has_list_hash(table, line, cells),
             has_label: has_label(table, line, cells),
@@ -92,7 +92,7 @@ fn compare(table: &Table, line: usize, rows: &[usize], revisions: &Revisions) ->
     }
     // A hash that fits no revision has come with an item of another document.
     if comparisons.iter().any(|comparison| comparison.has_list_hash) {
-        comparisons.iter_mut().for_each(|comparison| comparison.has_marks &= comparison.has_list_hash);
+        comparisons.iter_mut().for_each(|comparison| comparison.has_provenance &= comparison.has_list_hash);
     }
     Ok(comparisons)
 }

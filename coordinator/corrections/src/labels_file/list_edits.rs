@@ -115,7 +115,7 @@ impl LabelsFile {
         Ok(changes)
     }
 
-    /// `None` if the line has something else in the place of its list.
+    /// `None` if the line has something else in place of its list.
     fn read_list(&self, schema: &ItemSchema, line: &TracedLine) -> Option<ComparedList> {
         let from_json =
             || SavedItem::from_json(schema, &self.table.get(line.index, "label")?, self.table.line_number(line.index));

@@ -68,7 +68,7 @@ impl LabelsFile {
         let Some(path) = run.labels_file() else { return Ok(None) };
         let unusable = |why: String| {
             PrepareError::Unfit(format!(
-                "cannot tell what was changed in {}: {why}; mend that, or rename the file so that a review writes a \
+                "cannot tell what was changed in {}: {why}; fix that, or rename the file so that a review writes a \
                  new one",
                 shell::path(&path)
             ))

@@ -5,7 +5,7 @@ use crate::decisions::last_decisions;
 use crate::error::PrepareError;
 use crate::stored_run::{RowIndex, RowKey};
 use quorum_core::shell;
-use quorum_data::schema::{ItemMarks, ItemShares};
+use quorum_data::schema::{ItemProvenance, ItemShares};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::KnownLabel;
 use quorum_labels::pool::Labelled;
@@ -84,12 +84,12 @@ impl LabelsFile {
         }
         if !change.stays_cleared {
             self.table.set(line, "label", cells.label.clone());
-            let marks = ItemMarks {
+            let provenance = ItemProvenance {
                 source: cells.source(credit),
                 confidence: cells.confidence,
                 shares: change.item_shares.as_ref(),
             };
-            self.table.set_items(line, cells.label.as_deref(), marks);
+            self.table.set_items(line, cells.label.as_deref(), provenance);
         }
         if self.has_ids {
             self.table.set(line, "label_id", cells.label_id.clone());

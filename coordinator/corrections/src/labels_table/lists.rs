@@ -2,7 +2,9 @@
 
 use super::delimited::Delimited;
 use super::{Column, Line, text};
-use quorum_data::schema::{ABSENT, ColumnFormat, DocumentKey, Item, ItemMarks, ItemSchema, ListTable, WrittenValue};
+use quorum_data::schema::{
+    ABSENT, ColumnFormat, DocumentKey, Item, ItemProvenance, ItemSchema, ListTable, WrittenValue,
+};
 use quorum_labels::lists::match_items;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -127,16 +129,16 @@ impl SavedList {
 
     /// What a document's items have in a column such as `source`, if those that have anything there agree.
     pub fn find_mark(&self, document: usize, column: &str) -> Option<String> {
-        let marks = self.groups[document].iter().map(|&line| self.read_text(line, column));
-        let mut marks = marks.filter(|mark| !mark.is_empty());
-        marks.next().filter(|first| marks.all(|other| other == *first))
+        let texts = self.groups[document].iter().map(|&line| self.read_text(line, column));
+        let mut texts = texts.filter(|text| !text.is_empty());
+        texts.next().filter(|first| texts.all(|other| other == *first))
     }
 
-    pub fn set_items(&mut self, document: usize, key: &DocumentKey, items: &[Item], marks: ItemMarks) {
+    pub fn set_items(&mut self, document: usize, key: &DocumentKey, items: &[Item], provenance: ItemProvenance) {
         let old = self.groups[document].clone();
         let places = self.find_places(&old, items);
         let mut group = Vec::new();
-        for (cells, place) in self.table.make_lines(key, items, Some(marks)).into_iter().zip(places) {
+        for (cells, place) in self.table.make_lines(key, items, Some(provenance)).into_iter().zip(places) {
             let line = place.unwrap_or_else(|| self.add_line(group.last(), old.first()));
             for (column, value) in cells {
                 // A cell that has this number may be a person's formula.

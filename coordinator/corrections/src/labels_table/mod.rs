@@ -14,7 +14,7 @@ use lists::{SavedItem, SavedList};
 use opened_file::OpenedFile;
 use parquet_file::ParquetFile;
 use quorum_data::dataset::SheetRequest;
-use quorum_data::schema::{ColumnType, DocumentKey, FieldQuestion, ItemMarks, ListTable, Schema};
+use quorum_data::schema::{ColumnType, DocumentKey, FieldQuestion, ItemProvenance, ListTable, Schema};
 use serde_json::{Map, Value};
 use std::io;
 use std::path::Path;
@@ -140,11 +140,11 @@ impl Table {
     }
 
     /// Replaces its items. Any other line stays as it is.
-    pub fn set_items(&mut self, line: usize, label: Option<&str>, marks: ItemMarks) {
+    pub fn set_items(&mut self, line: usize, label: Option<&str>, provenance: ItemProvenance) {
         let Some(((list, document), by_field)) = self.locate_list(line).zip(self.by_field.as_ref()) else { return };
         let key = DocumentKey { image: self.get(line, "image"), ..lists::read_key(by_field.line(document)) };
         let items = self.lists[list].table.items.read_label(label.unwrap_or_default());
-        self.lists[list].set_items(document, &key, &items, marks);
+        self.lists[list].set_items(document, &key, &items, provenance);
     }
 
     /// Stray items, copies of the sheet, a guessed encoding, and column types that an update would not keep.

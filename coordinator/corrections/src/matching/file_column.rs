@@ -1,7 +1,7 @@
 //! Finds the column of a voter's file that names the data's files, whatever it is called.
 
 use super::keys::read_keys_beside;
-use super::paths::has_image_ending;
+use super::paths::has_image_extension;
 use super::{RowKeys, match_lines};
 use quorum_cluster::foreign::printable;
 use quorum_data::Dataset;
@@ -40,9 +40,9 @@ pub fn find_keys(path: &Path, data: &Dataset, answers: &[String]) -> Result<Foun
     let is_answer = |column: &str| answers.iter().any(|name| fold_column_name(name) == fold_column_name(column));
     let usual = read_keys_beside(path, is_answer);
     let usual_rows = usual.as_ref().map_or(0, |keys| match_lines(keys, data, Some(path)).rows.len());
-    // A row's number, or an id without a file's ending, may be the tool's own count, which only happens to fit.
+    // A row's number, or an id without a file's extension, may be the tool's own count, which only happens to fit.
     let is_weak = |keys: &RowKeys| {
-        let has_weak_id = keys.id.as_ref().is_none_or(|id| data.is_image_folder() && !has_image_ending(id));
+        let has_weak_id = keys.id.as_ref().is_none_or(|id| data.is_image_folder() && !has_image_extension(id));
         has_weak_id && keys.image.is_none() && keys.item.is_none() && keys.image_hash.is_none()
     };
     if usual_rows > 0 && !usual.iter().flatten().all(is_weak) {
@@ -56,11 +56,11 @@ pub fn find_keys(path: &Path, data: &Dataset, answers: &[String]) -> Result<Foun
     let mut candidates = Vec::new();
     for (at, column) in columns.iter().enumerate() {
         let cells = Vec::from_iter(table.rows.iter().map(|row| read_name(&row[at])));
-        let has_endings = cells.iter().flatten().any(|cell| has_image_ending(cell));
+        let has_extensions = cells.iter().flatten().any(|cell| has_image_extension(cell));
         let has_words = cells.iter().flatten().any(|cell| cell.parse::<f64>().is_err());
         // A column that most lines leave blank is about something else.
         let is_sparse = usual_rows > 0 && 2 * cells.iter().flatten().count() <= cells.len();
-        if !is_sparse && (has_endings || column == BATCH_KEY || usual_rows == 0 && has_words) {
+        if !is_sparse && (has_extensions || column == BATCH_KEY || usual_rows == 0 && has_words) {
             candidates.extend(Candidate::new(column, &cells, usual.as_deref().unwrap_or_default(), data, path));
         }
     }

@@ -1,6 +1,6 @@
 //! The cells by which a line of a table names its row.
 
-use super::paths::has_image_ending;
+use super::paths::has_image_extension;
 use quorum_cluster::foreign::printable;
 use quorum_data::dataset::{Field, read_fields};
 use quorum_store::record::images::joined;
@@ -100,9 +100,9 @@ pub(super) fn read_keys_beside(path: &Path, is_answer: impl Fn(&str) -> bool) ->
         let image_hash = image_hash.text.as_deref().map(str::to_lowercase);
         keys.image_hash = image_hash.filter(|hash| hash.strip_prefix("img-").is_some_and(is_digest));
         let is_unnamed = keys.id.is_none() && keys.row.is_none();
-        let id_names_image = keys.id.as_deref().is_some_and(has_image_ending);
+        let id_names_image = keys.id.as_deref().is_some_and(has_image_extension);
         let names_image =
-            |name: &String| is_unnamed || !id_names_image && has_image_ending(name) && !name.contains("://");
+            |name: &String| is_unnamed || !id_names_image && has_image_extension(name) && !name.contains("://");
         keys.image = keys.image.or_else(|| image_names(other).filter(names_image));
         lines.push(keys);
     }

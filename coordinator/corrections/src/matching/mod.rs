@@ -2,6 +2,13 @@
 //!
 //! A line goes by its strongest key: content, then the image's path, then id, question and row number. Weaker keys only
 //! choose among the rows that it leaves. A line that fits no row, or different ones, costs that line alone.
+//!
+//! - `item`, `image_hash`: The image's content, even after a rename. Quorum writes these columns into its own files.
+//! - `image`, `file_name`, `path` and the like: The path, also from another root, in another case, without its
+//!   extension, or as Label Studio and Roboflow rename it.
+//! - `id`, `question`, `row`: The data's value. A folder's row numbers shift when its files change.
+//!
+//! `may/1.jpg` is not `june/1.jpg`. Only if `june/` no longer exists is it taken for a renamed folder, with a warning.
 
 mod file_column;
 mod index;

@@ -6,16 +6,16 @@ use std::cell::OnceCell;
 use std::collections::HashMap;
 use unicode_normalization::UnicodeNormalization;
 
-const IMAGE_ENDINGS: [&str; 13] =
+const IMAGE_EXTENSIONS: [&str; 13] =
     ["png", "jpg", "jpeg", "jpe", "jfif", "webp", "gif", "bmp", "tif", "tiff", "heic", "heif", "pdf"];
 /// Folders above the data's own that are compared.
 const OUTER_FOLDERS: usize = 4;
 /// Bounds the work on a cell that is no path, such as an image in base64.
-const MOST_FOLDERS: usize = 32;
+const MAX_FOLDERS: usize = 32;
 
-pub(super) fn has_image_ending(name: &str) -> bool {
+pub(super) fn has_image_extension(name: &str) -> bool {
     let name = split_range_name(name).map_or(name, |(document, _)| document);
-    name.rsplit_once('.').is_some_and(|(_, ending)| IMAGE_ENDINGS.contains(&ending.to_lowercase().as_str()))
+    name.rsplit_once('.').is_some_and(|(_, extension)| IMAGE_EXTENSIONS.contains(&extension.to_lowercase().as_str()))
 }
 
 /// A path's folder, with its last separator, and its file name.
@@ -58,7 +58,7 @@ impl Spelling {
             Self::Loose => split_path(&path.to_lowercase()),
             Self::WithoutEnding if split_range_name(path).is_some() => Self::Loose.spell_ours(path),
             Self::WithoutEnding => {
-                let stem = path.rsplit_once('.').filter(|_| has_image_ending(path)).map_or(path, |(stem, _)| stem);
+                let stem = path.rsplit_once('.').filter(|_| has_image_extension(path)).map_or(path, |(stem, _)| stem);
                 Self::Loose.spell_ours(stem)
             }
             Self::Uploaded => split_path(path).iter().map(|part| sanitise(part)).collect(),
@@ -117,7 +117,7 @@ pub(super) struct PathFit<'a> {
 
 /// Rows by the ends of their paths.
 #[derive(Default)]
-struct Endings {
+struct Suffixes {
     /// By the path within the data, after none, one or more of the outer folders.
     whole: [HashMap<String, Vec<usize>>; OUTER_FOLDERS + 1],
     /// By less than the path within the data.
@@ -129,7 +129,7 @@ pub(super) struct Paths {
     root: String,
     /// Each row's path within it.
     names: Vec<Option<String>>,
-    by_spelling: [OnceCell<Endings>; Spelling::ALL.len()],
+    by_spelling: [OnceCell<Suffixes>; Spelling::ALL.len()],
 }
 
 impl Paths {
@@ -146,22 +146,22 @@ impl Paths {
         if name.starts_with('/') { name.to_owned() } else { format!("{}/{name}", self.root) }
     }
 
-    fn endings(&self, spelling: Spelling) -> &Endings {
+    fn suffixes(&self, spelling: Spelling) -> &Suffixes {
         self.by_spelling[spelling as usize].get_or_init(|| {
-            let mut endings = Endings::default();
+            let mut suffixes = Suffixes::default();
             for (row, name) in self.names.iter().enumerate() {
                 let Some(name) = name else { continue };
                 let parts = spelling.spell_ours(&self.absolute(row));
                 let within = split_path(name).len();
                 for length in 1..=parts.len().min(within + OUTER_FOLDERS) {
                     let map = match length.checked_sub(within) {
-                        Some(outer) => &mut endings.whole[outer],
-                        None => &mut endings.short,
+                        Some(outer) => &mut suffixes.whole[outer],
+                        None => &mut suffixes.short,
                     };
                     map.entry(parts[parts.len() - length..].join("/")).or_default().push(row);
                 }
             }
-            endings
+            suffixes
         })
     }
 
@@ -171,7 +171,7 @@ impl Paths {
 
     /// Looks for the longest end of the path that the data has.
     fn find_as(&self, spelling: Spelling, parts: &[String]) -> Option<PathFit<'_>> {
-        let endings = self.endings(spelling);
+        let suffixes = self.suffixes(spelling);
         let fit = |rows| PathFit {
             rows,
             is_whole: false,
@@ -180,10 +180,10 @@ impl Paths {
             has_other_root: false,
             is_of_sibling: false,
         };
-        for start in parts.len().saturating_sub(MOST_FOLDERS)..parts.len() {
-            let ending = parts[start..].join("/");
-            let whole = endings.whole.iter().enumerate().find_map(|(outer, map)| Some((outer, map.get(&ending)?)));
-            let short = endings.short.get(&ending).filter(|_| start == 0);
+        for start in parts.len().saturating_sub(MAX_FOLDERS)..parts.len() {
+            let suffix = parts[start..].join("/");
+            let whole = suffixes.whole.iter().enumerate().find_map(|(outer, map)| Some((outer, map.get(&suffix)?)));
+            let short = suffixes.short.get(&suffix).filter(|_| start == 0);
             match (whole, short) {
                 // An upload may have come from any folder.
                 (Some(_), Some(_)) if spelling == Spelling::Uploaded => return None,

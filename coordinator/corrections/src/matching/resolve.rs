@@ -1,7 +1,7 @@
 //! Decides each line's rows, from its own keys and from what the other lines show about the file.
 
 use super::index::{Index, plain_question};
-use super::paths::{PathFit, has_image_ending, split_folder};
+use super::paths::{PathFit, has_image_extension, split_folder};
 use super::{Key, Matches, RowKeys, Stray};
 use quorum_cluster::foreign::printable;
 use std::borrow::Cow;
@@ -79,8 +79,8 @@ pub(super) fn resolve<'a>(keys: &[RowKeys], index: &Index<'a>, file: Option<&Pat
 impl<'a> LineLookup<'a> {
     fn look_up(keys: &'a RowKeys, index: &'a Index, shares_ids: bool) -> Self {
         let has_own_ids = !index.is_folder && index.rows.first().is_some_and(|row| row.id.is_some());
-        // An id may be a file's name, but without its ending only where it can mean nothing else.
-        let is_name = |id: &&str| !shares_ids && (has_image_ending(id) || keys.row.is_none() && !has_own_ids);
+        // An id may be a file's name, but without its extension only where it can mean nothing else.
+        let is_name = |id: &&str| !shares_ids && (has_image_extension(id) || keys.row.is_none() && !has_own_ids);
         let path = keys.image.as_deref().or(keys.id.as_deref().filter(is_name));
         Self {
             keys,
@@ -218,7 +218,7 @@ impl<'a> Resolver<'a> {
 
     /// The file that a line's path leads to, if its content tells more than the path does.
     fn find_on_disk(&self, line: &LineLookup) -> Option<PathBuf> {
-        let path = line.path.filter(|path| has_image_ending(path))?.replace('\\', "/");
+        let path = line.path.filter(|path| has_image_extension(path))?.replace('\\', "/");
         let root = self.index.root.as_path();
         if let Some(fit) = line.fit.as_ref().filter(|fit| fit.is_whole) {
             // The file may lie among other images that have the same names.

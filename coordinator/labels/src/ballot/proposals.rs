@@ -8,10 +8,10 @@ use quorum_data::Record;
 use std::collections::BTreeMap;
 
 /// Maximum number of proposed answers for a contrastive voter. Each costs a third as much as encoding an image.
-const MOST_PROPOSED: usize = 256;
+const MAX_PROPOSED: usize = 256;
 
 /// An answer that no voter ranks first is proposed if its probabilities over all rows sum to at least this.
-const LEAST_SUPPORT: f32 = 0.25;
+const MIN_SUPPORT: f32 = 0.25;
 
 /// The answers that the other voters gave to questions without choices, for a contrastive voter to choose among.
 pub struct Proposals<'a> {
@@ -38,14 +38,14 @@ impl<'a> Proposals<'a> {
     pub fn from_ballots(inputs: &RunInputs, ballots: impl Iterator<Item = (&'a Record, &'a Ballot)>) -> Self {
         let grader = inputs.grader(None);
         let mut supported = Vec::from_iter(sum_support(&grader, ballots));
-        supported.retain(|(_, support)| support.is_ever_first || support.total_probability >= LEAST_SUPPORT);
+        supported.retain(|(_, support)| support.is_ever_first || support.total_probability >= MIN_SUPPORT);
         supported.sort_by(|(_, a), (_, b)| b.total_probability.total_cmp(&a.total_probability));
 
         let mut answers = BTreeMap::<String, Proposal>::new();
         for ((key, question), support) in supported {
             if let Some(proposal) = answers.get_mut(&key) {
                 proposal.questions.push(question);
-            } else if answers.len() < MOST_PROPOSED {
+            } else if answers.len() < MAX_PROPOSED {
                 answers.insert(key, Proposal { name: support.first_spelling.to_owned(), questions: vec![question] });
             }
         }

@@ -1,5 +1,11 @@
 //! Estimates one model's gain over another from a judged sample of the rows where their answers differ. Pure.
 //! `quorum compare` collects the answers and judgements.
+//!
+//! A *win* is a row on which only the trained model is right. A *loss* is a row on which only the start model is right.
+//! From these, the gain is estimated as the share of rows that differ × (wins − losses) ÷ judged.
+//!
+//! There is a result only once the whole sample is judged. Each larger sample widens the interval a little, so that
+//! trying again cannot turn chance into a gain.
 
 #[doc(hidden)]
 pub mod by_image;

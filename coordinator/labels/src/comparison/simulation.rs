@@ -5,7 +5,7 @@ use super::{JUDGEMENTS, Judgement, Level, Tally};
 use quorum_core::seed::Stream;
 
 const TRIALS: usize = 2000;
-const MOST_JUDGED: usize = 200;
+const MAX_JUDGED: usize = 200;
 
 /// The probabilities that a row differs, and that a differing row is a win or a loss.
 #[derive(Debug, Clone, Copy)]
@@ -55,8 +55,8 @@ struct Rates {
 
 /// The rates for several sizes, each given as [rows, judgements]. Draws only counts, for speed.
 fn simulate(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream) -> Vec<([usize; 2], Rates)> {
-    let wins = binomials(MOST_JUDGED, world.win);
-    let losses = binomials(MOST_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));
+    let wins = binomials(MAX_JUDGED, world.win);
+    let losses = binomials(MAX_JUDGED, (world.loss / (1.0 - world.win).max(1e-12)).min(1.0));
     let random = Vec::from_iter((0..TRIALS as u64).map(|trial| [0, 1, 2].map(|i| stream.uniform(3 * trial + i))));
     let run_trials = |rows: usize, judgements: usize| {
         let mut covered = 0;
@@ -86,7 +86,7 @@ fn simulate(world: World, gain: f64, differing: &[Vec<f64>], stream: &mut Stream
 
     let mut by_size = Vec::new();
     for rows in [40, 128, 1000] {
-        for judgements in [10, 25, 60, MOST_JUDGED] {
+        for judgements in [10, 25, 60, MAX_JUDGED] {
             by_size.push(([rows, judgements], run_trials(rows, judgements)));
         }
     }

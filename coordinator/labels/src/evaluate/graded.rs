@@ -38,7 +38,7 @@ pub struct Graded {
     /// With a schema: the samples that are a JSON object with a fitting value for every field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid: Option<u32>,
-    /// For a list. Accuracies count these in the place of `correct` and `vote_correct`.
+    /// For a list. Accuracies count these in place of `correct` and `vote_correct`.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub f1: Option<ListScores>,

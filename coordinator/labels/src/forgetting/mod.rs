@@ -1,5 +1,28 @@
 //! What else training changed: compares the start model's and the trained model's responses to other questions than
 //! the task's. Pure.
+//!
+//! The questions are of two kinds, and this is what counts in each.
+//!
+//! - 32 about bundled images of words, circles and colours: Known answers that only the start model gets right
+//!   (*lost*), or only the trained one (*gained*).
+//! - 3 about each of 12 of your training images, such as their main colour: Responses that are just an answer of your
+//!   task. These are counted in all 68 questions.
+//!
+//! A task's answer is one that you listed or that the run trained on. With a schema, a JSON object with one of its
+//! fields counts too. It is *out of place* unless it is right, or the start model also replied with one of the task's
+//! answers. So a model that learnt colours may name one when it is asked for a colour.
+//!
+//! The check warns only if a sign test puts one of the two counts beyond chance, which takes at least six changes for
+//! the worse. If the start model gets under a quarter of the known answers right, the model is *not judged*. Models
+//! under 50 million parameters are checked only on the user's own questions.
+//!
+//! The file of `forgetting.questions` may have any data format, with the usual column names. It replaces all of the 68
+//! questions. Rows with an `answer` are known answers, and the others only show your task's answers turning up. They
+//! are asked and graded with the run's prompt suffix, token limit and answer rules, but without its list or schema.
+//!
+//! `report.json` and `compare --json` have the details under `forgetting`, and so does the model card. Its `level` is
+//! `warning`, `no_clear_loss` or `not_judged`; `known`, `known_by_kind` and `leaks` hold the counts, and
+//! `lost_examples` and `leak_examples` up to ten examples each.
 
 mod task_answers;
 #[cfg(test)]
@@ -18,7 +41,7 @@ use std::collections::BTreeMap;
 /// The most that each of the two sign tests may warn by chance, so that together they stay within 5 %.
 const FALSE_ALARMS: f64 = 0.025;
 /// A start model that gets a smaller share of the known answers right is not judged by them.
-const LEAST_RIGHT: f64 = 0.25;
+const MIN_RIGHT: f64 = 0.25;
 /// The most examples that are kept of each kind of change.
 const EXAMPLES: usize = 10;
 /// The most characters of a question or a response that an example keeps.
@@ -144,7 +167,7 @@ impl Forgetting {
             known.start_right,
             count(known.questions, "known answer")
         );
-        let is_unable = (known.start_right as f64) < LEAST_RIGHT * known.questions as f64;
+        let is_unable = (known.start_right as f64) < MIN_RIGHT * known.questions as f64;
         is_unable.then(|| Self { level: ForgettingLevel::NotJudged, line, known, ..Self::default() })
     }
 

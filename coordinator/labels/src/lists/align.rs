@@ -5,15 +5,15 @@ use quorum_data::schema::{FieldQuestion, ItemSchema, is_ambiguous};
 use std::collections::HashMap;
 
 /// Items that are less alike never match.
-const LEAST_LIKENESS: f64 = 0.3;
+const MIN_LIKENESS: f64 = 0.3;
 /// Items that are at least so alike also match out of order.
 const NEARLY_EQUAL: f64 = 0.9;
 /// Only so many characters of a text are compared, which takes quadratic time. Long lists get fewer, so that an
 /// alignment compares about so many pairs of characters at most.
-pub(super) const MOST_CHARS: usize = 80;
-const MOST_WORK: usize = 50_000_000;
+pub(super) const MAX_CHARS: usize = 80;
+const MAX_WORK: usize = 50_000_000;
 /// Two lists run at most so many items apart, beyond the difference of their lengths.
-const MOST_DRIFT: usize = 60;
+const MAX_DRIFT: usize = 60;
 
 /// The key of each of an item's cells; `None` if it is absent or has no value.
 pub(super) type ItemKeys = Vec<Option<String>>;
@@ -75,8 +75,8 @@ impl<'a> ItemComparer<'a> {
     fn new(schema: &'a ItemSchema, lists: &'a [Vec<ItemKeys>]) -> Self {
         let items = lists.iter().map(Vec::len).max().unwrap_or_default();
         let texts = schema.columns().iter().filter(|column| has_texts(column)).count();
-        let comparisons = items * items.min(2 * MOST_DRIFT) * texts;
-        let chars = (MOST_WORK / comparisons.max(1)).isqrt().min(MOST_CHARS);
+        let comparisons = items * items.min(2 * MAX_DRIFT) * texts;
+        let chars = (MAX_WORK / comparisons.max(1)).isqrt().min(MAX_CHARS);
         let lists_by_item = if treats_items_as_fields(schema) { index_items(lists) } else { HashMap::new() };
         Self { schema, chars, lists_by_item }
     }
@@ -95,7 +95,7 @@ impl<'a> ItemComparer<'a> {
             && one != other
         {
             // A misread number has no other cell to be known by, so its place has to do.
-            return LEAST_LIKENESS;
+            return MIN_LIKENESS;
         }
         let mut total = 0.0;
         let mut filled = 0;
@@ -109,8 +109,8 @@ impl<'a> ItemComparer<'a> {
             filled += 1;
         }
         let likeness = if filled == 0 { 1.0 } else { total / f64::from(filled) };
-        if likeness < LEAST_LIKENESS && (self.is_part_of(one, other) || self.is_part_of(other, one)) {
-            return LEAST_LIKENESS;
+        if likeness < MIN_LIKENESS && (self.is_part_of(one, other) || self.is_part_of(other, one)) {
+            return MIN_LIKENESS;
         }
         likeness
     }
@@ -133,7 +133,7 @@ struct Alignment {
 
 /// Pairs two sequences of these lengths in order, so that the pairs are most alike. Gaps are free.
 fn align_in_order(first: usize, second: usize, compare: impl Fn(usize, usize) -> f64) -> Alignment {
-    let reach = first.abs_diff(second) + MOST_DRIFT;
+    let reach = first.abs_diff(second) + MAX_DRIFT;
     // The most that the items from i and from j on can add.
     let mut best = vec![vec![0.0_f64; second + 1]; first + 1];
     let mut is_paired = vec![vec![false; second]; first];
@@ -143,7 +143,7 @@ fn align_in_order(first: usize, second: usize, compare: impl Fn(usize, usize) ->
             let can_win = i.abs_diff(j) <= reach && best[i + 1][j + 1] + 1.0 >= with_gap;
             let likeness = if can_win { compare(i, j) } else { 0.0 };
             let with_pair = best[i + 1][j + 1] + likeness;
-            is_paired[i][j] = likeness >= LEAST_LIKENESS && with_pair >= with_gap;
+            is_paired[i][j] = likeness >= MIN_LIKENESS && with_pair >= with_gap;
             best[i][j] = if is_paired[i][j] { with_pair } else { with_gap };
         }
     }
@@ -243,7 +243,7 @@ fn pair_leftovers(
     slots: usize,
     compare: impl Fn(usize, usize) -> f64,
 ) -> Vec<Option<usize>> {
-    let reach = slots.abs_diff(partners.len()) + MOST_DRIFT;
+    let reach = slots.abs_diff(partners.len()) + MAX_DRIFT;
     let mut free = Vec::from_iter((0..slots).filter(|slot| !partners.contains(&Some(*slot))));
     for (item, partner) in partners.iter_mut().enumerate().filter(|(_, partner)| partner.is_none()) {
         let near = free.iter().enumerate().filter(|(_, slot)| slot.abs_diff(item) <= reach);

@@ -1,6 +1,6 @@
 //! The vote on one document's list: first on whether each item is there, and then on each of its cells.
 
-use super::align::{ItemKeys, MOST_CHARS, Slot, compare_cells, fill_slots};
+use super::align::{ItemKeys, MAX_CHARS, Slot, compare_cells, fill_slots};
 use quorum_data::schema::{FieldQuestion, Item, ItemSchema, ItemShares};
 use std::collections::HashMap;
 
@@ -165,7 +165,7 @@ fn vote_on_cell(column: &FieldQuestion, slot: &Slot, lists: &[&CastList]) -> Vec
     let rank = |tally: &CellTally| {
         let others = tallies.iter().filter(is_filled).filter(|other| is_filled(&tally) && other.key != tally.key);
         let closeness =
-            others.map(|other| other.weight * compare_cells(column, &tally.key, &other.key, MOST_CHARS) as f32);
+            others.map(|other| other.weight * compare_cells(column, &tally.key, &other.key, MAX_CHARS) as f32);
         [tally.weight, closeness.sum()].map(|share| -(share * PARTS).round() as i64)
     };
     let mut ranked =

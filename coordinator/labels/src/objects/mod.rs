@@ -1,5 +1,15 @@
 //! With a schema, the model that is trained or evaluated writes all fields as one JSON object. Its responses are split
 //! into cells, which are voted, rewarded and graded one by one. Pure.
+//!
+//! With a GRPO recipe, a response's reward is the share of its fields that match the group's majority for that field.
+//! Null wins only with more than half of the answers. Lists are voted item by item, and every vote-based reward gives a
+//! list its F1 with the result. With `--voter`, the fused labels take the majority's place. The model must already
+//! write the object in at least half of its samples, or the groups are dropped.
+//!
+//! In self-training, a field is left out of the loss if it has no label, or if its confidence is below `vote.band_low`.
+//! The response limit follows from the schema, with 64 tokens for each text. With lists it is at most 8,192 tokens, or
+//! half of the context of a model that has no more than that. It rises if a label needs more, unless the user has set
+//! `rollout.max_new_tokens`.
 
 mod grade;
 mod lists;
@@ -30,7 +40,7 @@ fn read_answers(schema: &Schema, answers: &[Option<String>]) -> Vec<CellLabels> 
 }
 
 /// Votes on each field of a group's objects, and then rewards or grades them by task kind.
-pub(crate) fn settle(
+pub(crate) fn reward_or_grade(
     inputs: &RunInputs,
     schema: &Schema,
     task: Task,

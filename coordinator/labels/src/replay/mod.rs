@@ -1,4 +1,16 @@
 //! Replay: the start model's answers to general questions, which join the rows of every step.
+//!
+//! The replayed rows are mixed into a batch on its way to the learner, so the scheduler, the votes and the ledger's
+//! groups never see them. They come on top of a step's own rows, so a share of a third makes each step half as long
+//! again. The sources in `replay.sources` take turns.
+//!
+//! - `own`: 16 general questions, spread over your training images.
+//! - `bundled`: 150 questions about generated images of words and shapes.
+//! - A path: Your own questions, in any data format. They need no answers.
+//!
+//! Up to 256 questions of each source are answered, in at most 24 tokens, and a longer run repeats them. Replay leaves
+//! out the check's images, and responses about your own images that name a listed answer. The answers are stored in the
+//! ledger, so the run resumes exactly as long as the sources stay in place.
 
 mod batch;
 

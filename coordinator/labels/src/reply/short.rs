@@ -4,7 +4,7 @@ use super::mentions::find_affirmed;
 use super::pattern;
 
 /// The most words that are taken out of a sentence as its answer.
-const MOST_WORDS: usize = 5;
+const MAX_WORDS: usize = 5;
 
 /// The answer alone, or `None` if the reply is prose whose answer cannot be told from the rest.
 pub(super) fn find_short_answer(text: &str) -> Option<String> {
@@ -21,7 +21,7 @@ pub(super) fn find_short_answer(text: &str) -> Option<String> {
     let answer = strip_emphasis(answer.trim_end_matches(['.', '!']));
     let is_hedged = pattern!(r"(?i),|\b(or|not|no|either)\b").is_match(&answer);
     let is_affirmed = !find_affirmed(&text, &[vec![answer.clone()]]).is_empty();
-    (answer.split_whitespace().count() <= MOST_WORDS && !is_hedged && is_affirmed).then_some(answer)
+    (answer.split_whitespace().count() <= MAX_WORDS && !is_hedged && is_affirmed).then_some(answer)
 }
 
 /// Whether the text has a sentence about the image or the answer. A title such as `This Is Us` has none.

@@ -4,10 +4,10 @@ use quorum_core::fusion::{Ballot, fuse};
 use quorum_data::schema::ABSENT;
 
 /// The least weight of a voter whose share was not set by hand, so that a cell that only it answers has a label.
-const LEAST_WEIGHT: f32 = 1e-6;
+const MIN_WEIGHT: f32 = 1e-6;
 /// Only so many of a cell's readings, and so many characters of each, are compared, which takes quadratic time.
-const MOST_READINGS: usize = 16;
-const MOST_CHARS: usize = 300;
+const MAX_READINGS: usize = 16;
+const MAX_CHARS: usize = 300;
 
 /// Each reading's share of all voters' weight. A voter without an answer confirms nothing, so unlike in a vote on
 /// classes, its weight does not pass to the others.
@@ -16,7 +16,7 @@ pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option
     let total_fixed: f32 = fixed.iter().flatten().sum();
     for (weight, fixed) in weights.iter_mut().zip(fixed) {
         if fixed.is_none() && total_fixed < 1.0 {
-            *weight = weight.max(LEAST_WEIGHT);
+            *weight = weight.max(MIN_WEIGHT);
         }
     }
     fuse(ballots, &weights).into_iter().map(|(answer, share)| (answer, share.min(1.0))).collect()
@@ -26,7 +26,7 @@ pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option
 /// whose share is within `tie` of the largest. `fused` has the largest share first. Older rules have no limit
 /// to a tie.
 pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], tie: Option<f32>, key: impl Fn(usize) -> String) {
-    let compared = &fused[..fused.len().min(MOST_READINGS)];
+    let compared = &fused[..fused.len().min(MAX_READINGS)];
     let contenders = compared.iter().take_while(|(_, share)| tie.is_none_or(|tie| fused[0].1 - share < tie)).count();
     // Two inventions are more like each other than like an absent value, but that is no reason to believe either.
     if contenders < 2 || tie.is_some() && key(fused[0].0) == ABSENT {
@@ -34,7 +34,7 @@ pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], tie: Option<f32>, key
     }
     let mut readings = Vec::new();
     for &(answer, share) in compared {
-        let key = String::from_iter(key(answer).chars().take(MOST_CHARS));
+        let key = String::from_iter(key(answer).chars().take(MAX_CHARS));
         readings.push(WeightedText { key, share });
     }
     if let Some(medoid) = find_medoid(&readings, contenders) {

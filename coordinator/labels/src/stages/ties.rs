@@ -6,9 +6,9 @@ use quorum_core::fusion::{Ballot, Ballots, Evidence, Fuser, fuse};
 use quorum_core::seed::Stream;
 
 /// It takes this many rows that another voter answered too, to show a voter's habit.
-const FEWEST_ROWS: usize = 10;
+const MIN_ROWS: usize = 10;
 /// A voter whose answers lead by less has no say, so it is no measure for the others.
-const LEAST_LEAD: f32 = 0.01;
+const MIN_LEAD: f32 = 0.01;
 
 /// How sure a voter usually is.
 #[derive(Clone, Copy)]
@@ -28,7 +28,7 @@ pub(super) fn find_habits(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f32>
     let find = |voter: usize| {
         let leads = Vec::from_iter(shared.iter().filter_map(|row| measure_lead(&row[voter])));
         let lead = (leads.iter().sum::<f64>() / leads.len() as f64) as f32;
-        let is_known = fixed[voter].is_none() && leads.len() >= FEWEST_ROWS && lead >= LEAST_LEAD;
+        let is_known = fixed[voter].is_none() && leads.len() >= MIN_ROWS && lead >= MIN_LEAD;
         is_known.then_some(Habit { lead, is_confirmed: fuser.confirmed[voter] })
     };
     (0..fixed.len()).map(find).collect()

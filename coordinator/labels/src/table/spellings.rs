@@ -3,7 +3,7 @@
 use super::{Answers, Pool, Row};
 use std::collections::{BTreeMap, HashMap};
 
-/// What speaks for a spelling in one row, the strongest first.
+/// The evidence for a spelling in one row, the strongest first.
 #[derive(Default, PartialEq, PartialOrd)]
 struct SpellingSupport {
     /// The voters that prefer it.

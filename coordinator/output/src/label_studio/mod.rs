@@ -143,7 +143,7 @@ fn make_url(image: &ImageLocation, root: &Path) -> anyhow::Result<String> {
             Ok(format!("/data/local-files/?d={}", percent_encode(relative, ESCAPED_IN_PATH)))
         }
         ImageLocation::Embedded(image) => {
-            if let Err(error) = image.ensure_drawn() {
+            if let Err(error) = image.ensure_rendered() {
                 notify(&format!("warning: a task has no image: {error}"));
                 return Ok(String::new());
             }

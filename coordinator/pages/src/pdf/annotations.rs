@@ -1,4 +1,5 @@
-//! What viewers do with annotations and `hayro` does not: they heed layers, and paint marks without an appearance.
+//! What viewers do with annotations and `hayro` does not: they heed layers, and paint annotations without an
+//! appearance.
 
 use super::forms::{has_border, is_visible};
 use hayro::hayro_interpret::TransformExt;
@@ -13,7 +14,7 @@ const BLACK: [f64; 3] = [0.0; 3];
 pub(super) struct Annotations<'a> {
     /// Those that a viewer shows.
     pub shown: Vec<Dict<'a>>,
-    /// Whether `hayro` would draw others. It then need not draw any.
+    /// Whether `hayro` would render others. It then need not render any.
     pub has_hidden: bool,
 }
 
@@ -28,30 +29,30 @@ impl<'a> Annotations<'a> {
         }
         let (shown, hidden): (Vec<_>, Vec<_>) = visible.partition(|annotation| is_switched_on(annotation, &layers));
         // `hayro` does heed the layer of an appearance.
-        let is_drawn = |annotation: &Dict| {
+        let is_rendered = |annotation: &Dict| {
             let Some(appearances) = annotation.get::<Dict>(b"AP") else { return false };
             appearances.get::<Stream>(b"N").is_none_or(|usual| is_switched_on(usual.dict(), &layers))
         };
-        let has_hidden = hidden.iter().any(is_drawn);
-        if has_hidden && shown.iter().any(is_drawn) {
-            return Err("some of its notes or marks are on a hidden layer, and cannot be left out".to_owned());
+        let has_hidden = hidden.iter().any(is_rendered);
+        if has_hidden && shown.iter().any(is_rendered) {
+            return Err("some of its annotations are on a hidden layer, and cannot be left out".to_owned());
         }
         Ok(Self { shown, has_hidden })
     }
 
     /// `scale` is the image's pixels for each point.
-    pub fn paint_marks(&self, page: &Page, scale: f32, image: &mut RgbaImage) {
+    pub fn paint_missing_appearances(&self, page: &Page, scale: f32, image: &mut RgbaImage) {
         let transform = page.initial_transform(true).to_kurbo().then_scale(scale.into());
-        for mark in self.shown.iter().filter(|mark| !mark.contains_key(b"AP")) {
-            let marked = list_marked_areas(mark);
-            let (usual_colour, areas) = match mark.get::<Name>(b"Subtype").as_ref().map(Name::as_str) {
+        for annotation in self.shown.iter().filter(|annotation| !annotation.contains_key(b"AP")) {
+            let marked = list_marked_areas(annotation);
+            let (usual_colour, areas) = match annotation.get::<Name>(b"Subtype").as_ref().map(Name::as_str) {
                 Some("Highlight") => (YELLOW, marked),
                 Some("Underline" | "Squiggly") => (BLACK, marked.iter().map(|line| list_edges(line)[0]).collect()),
-                Some("Square") if has_border(mark) => (BLACK, marked.iter().flat_map(list_edges).collect()),
+                Some("Square") if has_border(annotation) => (BLACK, marked.iter().flat_map(list_edges).collect()),
                 _ => continue,
             };
-            let colour: [f64; 3] = list_numbers(mark, b"C").try_into().unwrap_or(usual_colour);
-            let opacity = mark.get::<f64>(b"CA").unwrap_or(1.0);
+            let colour: [f64; 3] = list_numbers(annotation, b"C").try_into().unwrap_or(usual_colour);
+            let opacity = annotation.get::<f64>(b"CA").unwrap_or(1.0);
             let factors = colour.map(|level| 1.0 - opacity * (1.0 - level));
             for area in areas {
                 tint(image, transform.transform_rect_bbox(area), factors);
@@ -92,10 +93,10 @@ fn list_numbers(object: &Dict, key: &[u8]) -> Vec<f64> {
 }
 
 /// The bounds of each marked line. Writers disagree about the order of its four corners.
-fn list_marked_areas(mark: &Dict) -> Vec<Rect> {
-    let mut numbers = list_numbers(mark, b"QuadPoints");
+fn list_marked_areas(annotation: &Dict) -> Vec<Rect> {
+    let mut numbers = list_numbers(annotation, b"QuadPoints");
     if numbers.is_empty() {
-        numbers = list_numbers(mark, b"Rect");
+        numbers = list_numbers(annotation, b"Rect");
     }
     let points = Vec::from_iter(numbers.as_chunks().0.iter().map(|&[x, y]| Point::new(x, y)));
     let enclose = |corners: &[Point]| {

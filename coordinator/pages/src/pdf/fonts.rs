@@ -75,7 +75,7 @@ impl<'a> Substitutes<'a> {
         });
     }
 
-    /// Checks a page that has been drawn with [`Self::make_settings`].
+    /// Checks a page that has been rendered with [`Self::make_settings`].
     pub fn check_text(&self, page: &Page<'a>) -> Result<(), String> {
         let substitutes = self.list_used();
         if substitutes.is_empty() && self.installed.is_empty() {

@@ -1,9 +1,9 @@
-//! Finds the values of a filled form that would not be drawn. Many scripts store only a value, and leave its
+//! Finds the values of a filled form that would not be rendered. Many scripts store only a value, and leave its
 //! appearance to the viewer.
 
 mod lenient;
 
-use super::advise_redrawing;
+use super::advise_reprinting;
 use super::damage::read_text;
 use super::formats::{keep_comparable, may_be_formatted_from};
 use hayro::hayro_syntax::content::TypedIter;
@@ -22,14 +22,14 @@ const DROP_DOWN: u32 = 1 << 17;
 /// Annotations that can change what a page says.
 const MARKS: [&str; 8] = ["Ink", "StrikeOut", "Square", "Circle", "Line", "Polygon", "PolyLine", "Stamp"];
 /// Fields inherit from at most so many parents, which may form a circle.
-const MOST_PARENTS: usize = 32;
+const MAX_PARENTS: usize = 32;
 
 /// The error ends with a remedy.
 pub(super) fn check_annotations(page: &Page, annotations: &[Dict], is_strict: bool) -> Result<(), String> {
     let may_be_stale = asks_for_new_appearances(page);
     for annotation in annotations {
         if !shows_mark(annotation) {
-            return Err(advise_redrawing("a note or a mark on it is stored without its appearance"));
+            return Err(advise_reprinting("an annotation on it is stored without its appearance"));
         }
         if !shows_value(annotation, may_be_stale, is_strict) {
             let name = inherit_text(annotation, b"T");
@@ -101,7 +101,7 @@ pub(super) fn is_visible(annotation: &Dict) -> bool {
 }
 
 fn list_family<'a>(field: &Dict<'a>) -> impl Iterator<Item = Dict<'a>> {
-    std::iter::successors(Some(field.clone()), |child| child.get(b"Parent")).take(MOST_PARENTS)
+    std::iter::successors(Some(field.clone()), |child| child.get(b"Parent")).take(MAX_PARENTS)
 }
 
 /// The field itself, or the nearest of its parents that has this key.

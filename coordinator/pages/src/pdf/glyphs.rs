@@ -1,4 +1,4 @@
-//! Goes through a page's glyphs without drawing anything.
+//! Goes through a page's glyphs without rendering anything.
 
 use hayro::hayro_interpret::font::{Glyph, GlyphRun};
 use hayro::hayro_interpret::hayro_cmap::BfString;

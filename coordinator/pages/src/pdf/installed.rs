@@ -70,7 +70,7 @@ struct LoadedFont {
     description: UsedFont,
 }
 
-/// The installed fonts that one page is drawn with.
+/// The installed fonts that one page is rendered with.
 #[derive(Default)]
 pub(super) struct ChosenFonts(BTreeMap<(FontGroup, Style), LoadedFont>);
 

@@ -1,4 +1,4 @@
-//! Draws a PDF's pages with `hayro`. Like a viewer, that passes over most of what it cannot read. A model would take
+//! Renders a PDF's pages with `hayro`. Like a viewer, that passes over most of what it cannot read. A model would take
 //! such a gap for an absent value, so the modules below look for them.
 
 mod annotations;
@@ -34,12 +34,12 @@ const USUAL_SCALE: f32 = USUAL_DPI / 72.0;
 /// Bounds on the shorter side in pixels, since a scan's page can have any size in points.
 pub const NARROWEST: f32 = 1240.0;
 pub const WIDEST: f32 = 2480.0;
-/// A very long page is drawn narrower, but never so narrow that its print is lost.
+/// A very long page is rendered narrower, but never so narrow that its print is lost.
 pub const LONGEST: f32 = 24_000.0;
 const ILLEGIBLE: f32 = 400.0;
 
 /// Follows each fault that another renderer may get past.
-const REDRAW: &str = "if it looks right in a viewer, print it to a new PDF, and check that nothing is missing there";
+const REPRINT: &str = "if it looks right in a viewer, print it to a new PDF, and check that nothing is missing there";
 
 pub(crate) fn open(bytes: Vec<u8>) -> Result<Pdf, String> {
     damage::check_ending(&bytes)?;
@@ -47,8 +47,8 @@ pub(crate) fn open(bytes: Vec<u8>) -> Result<Pdf, String> {
         LoadPdfError::Decryption(DecryptionError::PasswordProtected) => {
             "it needs a password; remove that with `qpdf --decrypt --password=PASSWORD OLD.pdf NEW.pdf`".to_owned()
         }
-        LoadPdfError::Decryption(_) => format!("its encryption cannot be read; {REDRAW}"),
-        LoadPdfError::Invalid => format!("it is damaged; {REDRAW}"),
+        LoadPdfError::Decryption(_) => format!("its encryption cannot be read; {REPRINT}"),
+        LoadPdfError::Invalid => format!("it is damaged; {REPRINT}"),
     })?;
     check_catalogue(&file)?;
     Ok(file)
@@ -58,7 +58,7 @@ pub(crate) fn open(bytes: Vec<u8>) -> Result<Pdf, String> {
 fn check_catalogue(file: &Pdf) -> Result<(), String> {
     let catalogue: Dict = file.xref().get(file.xref().root_id()).unwrap_or_default();
     if catalogue.get(b"NeedsRendering") == Some(true) {
-        return Err("it is an XFA form, which only Adobe's viewers draw; print it to a new PDF there".to_owned());
+        return Err("it is an XFA form, which only Adobe's viewers render; print it to a new PDF there".to_owned());
     }
     if catalogue.contains_key(b"Collection") {
         return Err("it is a portfolio of other files; take them out with `pdfdetach -saveall FILE.pdf`".to_owned());
@@ -66,14 +66,14 @@ fn check_catalogue(file: &Pdf) -> Result<(), String> {
     let stated = catalogue.get::<Dict>(b"Pages").and_then(|pages| pages.get::<usize>(b"Count")).unwrap_or_default();
     let found = file.pages().len();
     if found < stated {
-        return Err(format!("it is damaged: only {found} of its {stated} pages can be found; {REDRAW}"));
+        return Err(format!("it is damaged: only {found} of its {stated} pages can be found; {REPRINT}"));
     }
     Ok(())
 }
 
 pub(crate) struct PdfPages<'a> {
     file: &'a Pdf,
-    /// Draws with the bundled fonts.
+    /// Renders with the bundled fonts.
     renderer: PageRenderer<'a>,
     /// `None` under rules that use no installed fonts.
     installed: Option<InstalledFonts>,
@@ -93,34 +93,34 @@ impl<'a> PdfPages<'a> {
     }
 
     /// The error ends with a remedy.
-    fn draw_whole(&mut self, index: usize, scale: f32) -> Result<DynamicImage, String> {
+    fn render_whole(&mut self, index: usize, scale: f32) -> Result<DynamicImage, String> {
         let page = &self.file.pages()[index];
-        damage::check_page(page).map_err(advise_redrawing)?;
-        let annotations = Annotations::from_page(page, self.is_strict).map_err(advise_redrawing)?;
+        damage::check_page(page).map_err(advise_reprinting)?;
+        let annotations = Annotations::from_page(page, self.is_strict).map_err(advise_reprinting)?;
         forms::check_annotations(page, &annotations.shown, self.is_strict)?;
 
-        let image = self.renderer.draw(page, &annotations, scale)?;
+        let image = self.renderer.render(page, &annotations, scale)?;
         let Err(lost_text) = self.renderer.substitutes.check_text(page) else { return Ok(image) };
-        let Some(installed) = &self.installed else { return Err(advise_redrawing(lost_text)) };
+        let Some(installed) = &self.installed else { return Err(advise_reprinting(lost_text)) };
 
         if let Some(chosen) = fonts::list_needs(page).and_then(|needs| installed.choose(&needs)) {
             let renderer = PageRenderer::new(Substitutes::with_installed(chosen.clone()));
-            let image = renderer.draw(page, &annotations, scale)?;
+            let image = renderer.render(page, &annotations, scale)?;
             if renderer.substitutes.check_text(page).is_ok() {
                 self.font_use.installed = chosen.list_fonts();
                 return Ok(image);
             }
         }
         self.font_use.is_lacking = true;
-        Err(format!("{lost_text}; install a font with its letters, such as Noto; or, {REDRAW}"))
+        Err(format!("{lost_text}; install a font with its letters, such as Noto; or, {REPRINT}"))
     }
 }
 
-fn advise_redrawing(fault: impl std::fmt::Display) -> String {
-    format!("{fault}; {REDRAW}")
+fn advise_reprinting(fault: impl std::fmt::Display) -> String {
+    format!("{fault}; {REPRINT}")
 }
 
-/// Draws pages with one set of fonts, which its cache depends on.
+/// Renders pages with one set of fonts, which its cache depends on.
 struct PageRenderer<'a> {
     cache: RenderCache<'a>,
     substitutes: Substitutes<'a>,
@@ -131,7 +131,7 @@ impl<'a> PageRenderer<'a> {
         Self { cache: RenderCache::new(), substitutes }
     }
 
-    fn draw(&self, page: &'a Page<'a>, annotations: &Annotations, scale: f32) -> Result<DynamicImage, String> {
+    fn render(&self, page: &'a Page<'a>, annotations: &Annotations, scale: f32) -> Result<DynamicImage, String> {
         let first_fault = Arc::new(OnceLock::new());
         let reported = first_fault.clone();
         let warning_sink = Arc::new(move |warning| {
@@ -146,7 +146,7 @@ impl<'a> PageRenderer<'a> {
         let size = PixmapSettings { x_scale: scale, y_scale: scale, bg_color: WHITE };
         let pixmap = hayro::render(page, &self.cache, &settings, &RenderSettings::default(), &size);
         if let Some(fault) = first_fault.get() {
-            return Err(advise_redrawing(fault));
+            return Err(advise_reprinting(fault));
         }
 
         let width = pixmap.width().into();
@@ -154,7 +154,7 @@ impl<'a> PageRenderer<'a> {
         // The page is opaque, so its pixels need no conversion.
         let image = RgbaImage::from_raw(width, height, pixmap.take_rgba8(ImageAlphaType::AlphaPremultiplied));
         let mut image = image.ok_or("it has no pixels")?;
-        annotations.paint_marks(page, scale, &mut image);
+        annotations.paint_missing_appearances(page, scale, &mut image);
         Ok(image.into())
     }
 }
@@ -164,11 +164,11 @@ impl Document for PdfPages<'_> {
         self.file.pages().len()
     }
 
-    fn draw(&mut self, index: usize, max_pixels: u64) -> Result<DynamicImage, String> {
+    fn render(&mut self, index: usize, max_pixels: u64) -> Result<DynamicImage, String> {
         let (width, height) = self.file.pages()[index].render_dimensions();
         let scale = choose_scale(width.min(height), width.max(height))?;
         check_pixels((width * scale) as u32, (height * scale) as u32, max_pixels)?;
-        self.draw_whole(index, scale)
+        self.render_whole(index, scale)
     }
 
     fn take_font_use(&mut self) -> FontUse {
@@ -200,6 +200,6 @@ fn describe_warning(warning: InterpreterWarning) -> Option<&'static str> {
         InterpreterWarning::ImageDecodeFailure => Some("one of its images cannot be decoded"),
         // Most empty check boxes have none. `forms` looks at those with a value.
         InterpreterWarning::UnresolvedAnnotationAppearance => None,
-        _ => Some("a part of it cannot be drawn"),
+        _ => Some("a part of it cannot be rendered"),
     }
 }

@@ -11,10 +11,10 @@ use hayro::kurbo::{Affine, Point, Rect};
 const DESCENT: f64 = -200.0;
 const ASCENT: f64 = 800.0;
 const USUAL_WIDTH: f64 = 500.0;
-const LEAST_SPACE: f64 = 180.0;
+const MIN_SPACE: f64 = 180.0;
 /// On a page that draws its spaces, a narrower gap is only between spaced-out letters.
-const LEAST_GAP: f64 = 270.0;
-const MOST_WORDS: usize = 20_000;
+const MIN_GAP: f64 = 270.0;
+const MAX_WORDS: usize = 20_000;
 
 pub(super) fn list_words<'a>(page: &Page<'a>, cache: &InterpreterCache<'a>) -> Vec<Word> {
     let (width, height) = page.render_dimensions();
@@ -29,7 +29,7 @@ pub(super) fn list_words<'a>(page: &Page<'a>, cache: &InterpreterCache<'a>) -> V
         Word { text, edges: edges.map(|edge| edge.clamp(0.0, 1.0) as f32) }
     };
     let visible = collector.words.into_iter().filter(|(_, bounds)| bounds.is_finite() && bounds.overlaps(area));
-    visible.take(MOST_WORDS).map(to_word).collect()
+    visible.take(MAX_WORDS).map(to_word).collect()
 }
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl WordCollector {
         };
         let width = width.map_or(USUAL_WIDTH, f64::from);
         let bounds = transform.transform_rect_bbox(Rect::new(0.0, DESCENT, width, ASCENT));
-        let least = if self.draws_spaces { LEAST_GAP } else { LEAST_SPACE };
+        let least = if self.draws_spaces { MIN_GAP } else { MIN_SPACE };
         let continues = pen.is_some_and(|pen| (transform.inverse() * pen).distance(Point::ZERO) < least);
         match self.words.last_mut().filter(|_| continues) {
             Some((word, so_far)) => {

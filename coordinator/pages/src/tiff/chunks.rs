@@ -127,7 +127,7 @@ mod tests {
         for index in 0..7 {
             let ink = if index < 5 { [200, 30, 90] } else { [0; 3] };
             let paint = |x, y| image::Rgb(if x < 20 && y < 18 { ink } else { [255; 3] });
-            assert!(pages.draw(index, 1000).unwrap().to_rgb8() == image::RgbImage::from_fn(27, 21, paint), "{index}");
+            assert!(pages.render(index, 1000).unwrap().to_rgb8() == image::RgbImage::from_fn(27, 21, paint), "{index}");
         }
     }
 }

@@ -18,7 +18,7 @@ use tiff::tags::Tag;
 const THUMBNAIL: u32 = 1;
 const MASK: u32 = 1 << 2;
 /// A fax's pixels are up to this many times as high as they are wide, or as wide as high.
-const MOST_STRETCH: f64 = 4.5;
+const MAX_STRETCH: f64 = 4.5;
 
 type TiffDecoder<'a> = Decoder<Cursor<&'a [u8]>>;
 type Decoded<T> = Result<T, Box<dyn Error>>;
@@ -64,7 +64,7 @@ impl<'a> TiffPages<'a> {
             _ => f64::NAN,
         });
         let stretch = |side: u32, factor: f64| {
-            if (1.1..MOST_STRETCH).contains(&factor) { (f64::from(side) * factor).round() as u32 } else { side }
+            if (1.1..MAX_STRETCH).contains(&factor) { (f64::from(side) * factor).round() as u32 } else { side }
         };
         Ok((stretch(width, down / across), stretch(height, across / down)))
     }
@@ -75,7 +75,7 @@ impl Document for TiffPages<'_> {
         self.pages.len()
     }
 
-    fn draw(&mut self, index: usize, max_pixels: u64) -> Result<DynamicImage, String> {
+    fn render(&mut self, index: usize, max_pixels: u64) -> Result<DynamicImage, String> {
         self.decoder.seek_to_image(self.pages[index]).map_err(explain)?;
         let (width, height) = self.find_size().map_err(explain)?;
         check_pixels(width, height, max_pixels)?;

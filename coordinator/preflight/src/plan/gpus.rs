@@ -13,7 +13,7 @@ const ROWS: u64 = footprint::GPU_ROWS as u64;
 const LOGITS: u64 = footprint::GPU_LOGITS as u64;
 const LARGE: u64 = footprint::GPU_LARGE_PARAMS as u64;
 const KV_BLOCK_TOKENS: u64 = footprint::GPU_TOKENS as u64;
-const STAGE: u64 = footprint::GPU_STRETCH as u64;
+const STAGE: u64 = footprint::GPU_PIECE as u64;
 /// Context of the driver, handles and workspaces of the libraries.
 pub(super) const DRIVER: u64 = 1 << 30;
 

@@ -15,7 +15,7 @@ const WORKER_CACHE: u64 = footprint::WORKER_IMAGES as u64;
 const LEARNER_CACHE: u64 = footprint::LEARNER_IMAGES as u64;
 const PRODUCT: u64 = footprint::BLOCK as u64;
 /// Fewest rows of logits that are held at once: those of the kernel's tile.
-const LEAST_LOGIT_ROWS: u64 = 12;
+const MIN_LOGIT_ROWS: u64 = 12;
 /// Measured overhead of the coordinator's larger executable, ledger and servers.
 const SERVICES: u64 = 20 << 20;
 /// Measured overhead of executable, runtime and thread stacks. `TOKEN` is the tokenizer's, per vocabulary entry.
@@ -61,7 +61,7 @@ fn vision_buffers(s: &Shapes, n: u64, backward: bool) -> u64 {
 
 /// Elements for `m` rows of the head: normed states, one chunk of logits and one row of probabilities.
 fn head(s: &Shapes, m: u64, backward: bool) -> u64 {
-    let chunk = (LOGITS / s.vocab.max(1)).max(LEAST_LOGIT_ROWS).min(m.max(1));
+    let chunk = (LOGITS / s.vocab.max(1)).max(MIN_LOGIT_ROWS).min(m.max(1));
     let states = if backward { 4 } else { 2 };
     // The gradient product packs a chunk's states once more.
     let packed = if backward { padded(s.text.width) * chunk.min(DEPTH) } else { 0 };

@@ -66,14 +66,14 @@ fn published_models_have_their_published_sizes() {
 #[test]
 fn a_plan_fits_the_terminal() {
     let long = "optim.learning_rate = 1e-6 is low for a model of 1.2 M parameters; typical values are 1e-5 to 1e-4, \
-                as in docs/plan.md";
+                as in docs/README.md";
     let quoted = "run.toml is not valid TOML: expected a value here\n  |\n1 | [run\n  |     ^";
     let plan = Plan { notes: vec![long.into()], mistakes: vec![long.into(), quoted.into()], ..Plan::default() };
     for width in [50, 80] {
         let text = super::text(&plan, width);
         assert!(text.lines().all(|l| l.chars().count() <= width), "{text}");
         assert!(text.contains("\n1 | [run\n  |     ^\n"), "what is quoted stays as it is: {text}");
-        assert_eq!(text.split_whitespace().filter(|w| *w == "docs/plan.md").count(), 2, "{text}");
+        assert_eq!(text.split_whitespace().filter(|w| *w == "docs/README.md").count(), 2, "{text}");
     }
 }
 

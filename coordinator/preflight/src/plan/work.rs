@@ -17,7 +17,7 @@ const SHORT_LIMIT: u32 = 32;
 const SCORED: f64 = 3.0;
 const CAPTION: f64 = 64.0;
 /// Products with more rows than this are no faster.
-const MOST_ROWS: u64 = 1024;
+const MAX_ROWS: u64 = 1024;
 /// The time of a tower in 8 bits, as a share of its time in f32.
 const INT8_COST: f64 = 0.5;
 
@@ -35,7 +35,7 @@ pub(super) struct Asked<'a> {
 }
 
 fn product(blocks: &Blocks, rows: u64) -> [u64; 3] {
-    [rows.clamp(1, MOST_ROWS), blocks.width, blocks.up]
+    [rows.clamp(1, MAX_ROWS), blocks.width, blocks.up]
 }
 
 impl<'a> Asked<'a> {
@@ -92,7 +92,7 @@ impl<'a> Asked<'a> {
     /// A contrastive voter's answers.
     pub fn matching(&self, c: &RunConfig, rows: f64) -> Vec<Load> {
         let captions = c.data.choices.iter().map(Vec::len).sum::<usize>() as f64;
-        vec![self.tower(rows), self.decoder(captions * CAPTION, 0.0, MOST_ROWS)]
+        vec![self.tower(rows), self.decoder(captions * CAPTION, 0.0, MAX_ROWS)]
     }
 
     /// The phases of a run of `c` on `train` and `test` questions, if every response has `length` tokens.

@@ -10,7 +10,7 @@ use quorum_labels::general::OwnImages;
 use std::collections::HashSet;
 
 /// The most questions of one source that the start model answers for replay. A longer run repeats them.
-const MOST_REPLAYED: usize = 256;
+const MAX_REPLAYED: usize = 256;
 /// A smaller model is taken for a toy that was never pretrained, so the bundled check would only cost time.
 const PRETRAINED_PARAMETERS: u64 = 50_000_000;
 
@@ -82,7 +82,7 @@ impl ReplaySources {
     /// A source has no question left.
     pub fn choose(&self, config: &RunConfig, train: &[Record]) -> Result<Vec<Vec<Record>>, PrepareError> {
         let replayed = config.run.steps.saturating_mul(config.replay_rows().into());
-        let each = replayed.div_ceil(self.files.len().max(1) as u64).clamp(1, MOST_REPLAYED as u64) as usize;
+        let each = replayed.div_ceil(self.files.len().max(1) as u64).clamp(1, MAX_REPLAYED as u64) as usize;
         let own = OwnImages::new(train);
         let mut check = own.list_check_questions();
         check.extend(open_own_check(config)?);

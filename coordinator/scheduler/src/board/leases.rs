@@ -81,8 +81,8 @@ impl Board {
         true
     }
 
-    /// Decides whether to accept an answer. If it is accepted, the caller follows with `settle` or `fail`.
-    pub(crate) fn judge(&self, holder: &str, lease: u64, fence: u64) -> Admission {
+    /// Decides whether to accept an answer. If it is accepted, the caller follows with `close_task` or `fail`.
+    pub(crate) fn check_lease(&self, holder: &str, lease: u64, fence: u64) -> Admission {
         if let Some(task) = self.answered_task(lease) {
             let recording = self.entry(task).is_some_and(|entry| entry.state == TaskState::Recording);
             return Admission::Duplicate { durable: !recording };
@@ -100,7 +100,7 @@ impl Board {
     }
 
     /// Marks the lease's answer as being recorded. Also ends and returns the other lease on the task, if any.
-    pub(crate) fn settle(&mut self, lease: u64) -> Option<(u64, Lease)> {
+    pub(crate) fn close_task(&mut self, lease: u64) -> Option<(u64, Lease)> {
         let entry = self.end_answered(lease)?.entry;
         let other = match self.entries[entry].state {
             TaskState::Leased(other, _) => self.end_answered(other).map(|held| (other, held)),
@@ -111,8 +111,8 @@ impl Board {
         other
     }
 
-    /// Records a failure. Returns all failure reasons if the task is given up (then call `settle`); otherwise ends the
-    /// lease. The worker may be at fault rather than the prompt, so a second worker must have failed too, unless
+    /// Records a failure. Returns all failure reasons if the task is given up (then call `close_task`); otherwise ends
+    /// the lease. The worker may be at fault rather than the prompt, so a second worker must have failed too, unless
     /// `one_worker_suffices`.
     pub(crate) fn fail(&mut self, lease: u64, reason: &str, one_worker_suffices: bool) -> Option<Vec<String>> {
         let held = self.leases.get(&lease)?;

@@ -72,7 +72,7 @@ impl World {
             return;
         }
         for id in &RANKS[1..self.learners.len()] {
-            assert!(self.state.touch_first(self.now, id).is_err(), "rank 0 alone speaks for all");
+            assert!(self.state.touch_first(self.now, id).is_err(), "rank 0 alone acts for all");
         }
         self.state.touch_first(self.now, LEARNER).unwrap();
         self.publish();

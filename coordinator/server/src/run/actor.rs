@@ -1,7 +1,10 @@
-//! The task that owns the run: handles commands one at a time, ticks, and announces changes.
-//! `state` makes the decisions, `ledger` persists them.
+//! The coordinator's main loop. One task owns the run, and handles the commands of all gRPC calls one at a time.
+//!
+//! The scheduler ([`RunState`]) makes the decisions, and the ledger, a SQLite database, stores them. A run moves
+//! through *phases*, such as sampling a step, training on it or evaluating. Whenever something changes, the actor wakes
+//! the calls that are waiting for work.
 
-use super::answers::Answers;
+use super::answers::PendingAnswers;
 use super::command::{Command, Handle, RunEnd};
 use super::epoch::Epoch;
 use super::given_up::GivenUp;
@@ -28,27 +31,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// Capacity of the command queue; senders wait when it is full.
+/// The capacity of each queue of commands. Senders wait when it is full.
 const QUEUE: usize = 4096;
-/// Commands taken from the queue at once.
+/// The number of commands that are taken from the queue at once.
 const BURST: usize = 256;
+/// The actor checks its deadlines this often.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// Everything needed to start the actor.
 pub struct Parts {
+    /// The run's configuration, data and model.
     pub material: Arc<RunInputs>,
     pub ledger: Ledger,
     pub dir: RunDir,
     pub weights: WeightStore,
+    /// What the ledger says that the run has done so far.
     pub recovery: Recovery,
     pub observer: Arc<dyn Observer>,
     pub run_id: String,
+    /// A number that rises with each start of a coordinator on this run.
     pub epoch: u64,
-    /// Child processes of the coordinator.
+    /// The processes that the coordinator has started.
     pub children: Roster,
 }
 
-/// Owns the run. Everything that decisions depend on is here; metrics and reporting are in `observed`.
+/// Owns everything that the run's decisions depend on. Metrics and progress reports are kept apart, in `observed`.
 pub(super) struct Actor {
     pub(super) state: RunState,
     pub(super) epoch: Epoch,
@@ -57,30 +64,33 @@ pub(super) struct Actor {
     pub(super) dir: RunDir,
     pub(super) weights: WeightStore,
     pub(super) evaluations: BTreeMap<u64, Evaluation>,
-    /// Newest first.
+    /// The checkpoints that the ledger lists, newest first.
     pub(super) checkpoints: Vec<CheckpointRow>,
-    pub(super) answers: Answers,
-    /// The initial model's votes on the anchors, by row; loaded on first use.
+    pub(super) answers: PendingAnswers,
+    /// The start model's votes on the anchor questions, by row. They are loaded when they are first needed.
     pub(super) start_votes: HashMap<u64, VoteRecord>,
     pub(super) given_up: GivenUp,
     /// The phase that was announced last.
     announced: Option<Phase>,
-    /// The open step, once all its groups have passed validation.
-    pub(super) sound: Option<u64>,
+    /// The current step, once all of its groups have passed validation.
+    pub(super) validated_step: Option<u64>,
     pub(super) preempt: Preempt,
     /// When the user pressed Ctrl-C.
     pub(super) interrupted_at: Option<Seconds>,
-    /// The fatal error of the member that left last, until another joins.
+    /// The fatal error of the last worker or learner that left. It is cleared when another joins.
     pub(super) last_failure: Option<String>,
+    /// The sentinel, which detects a collapsing run.
     pub(super) guard: Guard,
+    /// Tracks the pause of a run whose disk is full.
     pub(super) pause: Pause,
     pub(super) children: Roster,
     pub(super) observed: Observed,
+    /// A counter that the waiting calls watch.
     changes: watch::Sender<u64>,
     pub(super) end: watch::Sender<Option<RunEnd>>,
 }
 
-/// Derives the state machine's parameters from the configuration and the data.
+/// Derives the scheduler's parameters from the configuration and the data.
 pub fn terms_of(inputs: &RunInputs) -> Terms {
     let c = &inputs.config;
     Terms {
@@ -117,7 +127,7 @@ pub fn start(parts: Parts) -> Handle {
     let (commands, inbox) = mpsc::channel(QUEUE);
     let (changes, changes_seen) = watch::channel(0);
     let (end, end_seen) = watch::channel(None);
-    let (heartbeats, beats) = mpsc::channel(QUEUE);
+    let (heartbeats, heartbeat_inbox) = mpsc::channel(QUEUE);
     let ticked = Arc::new(AtomicU64::new(0));
     let handle = Handle {
         commands,
@@ -128,16 +138,21 @@ pub fn start(parts: Parts) -> Handle {
         end: end_seen,
     };
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
+
     let mut recovery = parts.recovery;
     parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
     *parts.material.drift.lock_log() = std::mem::take(&mut recovery.drift);
-    recovery.spelled.drain(..).for_each(|(prompt_index, response)| parts.material.add_spelled(prompt_index, response));
-    if let Some(second) = recovery.checkpoints.get(1) {
-        parts.material.teacher.forget_responses_before(second.steps);
+    for (prompt_index, response) in recovery.spelled.drain(..) {
+        parts.material.add_spelled(prompt_index, response);
     }
+    // No step before the second newest checkpoint is ever repeated.
+    if let Some(second_newest) = recovery.checkpoints.get(1) {
+        parts.material.teacher.forget_responses_before(second_newest.steps);
+    }
+
     let guard = Guard::begin(&recovery, &parts.material);
     let observed = Observed::begin(parts.observer, &recovery, &parts.material, &parts.dir);
-    let state = recalled(recovery.recovered, &parts.material, &parts.dir, &parts.weights);
+    let state = restore_state(recovery.recovered, &parts.material, &parts.dir, &parts.weights);
     let actor = Actor {
         state,
         epoch: Epoch::begin(parts.run_id, parts.epoch, recovery.seconds),
@@ -147,11 +162,11 @@ pub fn start(parts: Parts) -> Handle {
         weights: parts.weights,
         evaluations: recovery.evaluations,
         checkpoints: recovery.checkpoints,
-        answers: Answers::default(),
+        answers: PendingAnswers::default(),
         start_votes: HashMap::new(),
         given_up: GivenUp::new(recovery.bad_rows),
         announced: None,
-        sound: None,
+        validated_step: None,
         preempt: Preempt::default(),
         interrupted_at: None,
         last_failure: None,
@@ -162,12 +177,13 @@ pub fn start(parts: Parts) -> Handle {
         changes,
         end,
     };
-    tokio::spawn(actor.run(inbox, beats, ticked));
+    tokio::spawn(actor.run(inbox, heartbeat_inbox, ticked));
     handle
 }
 
-/// Builds the state at startup, and reloads the stored versions that are still sampled from.
-fn recalled(recovered: Recovered, inputs: &RunInputs, dir: &RunDir, weights: &WeightStore) -> RunState {
+/// Builds the state at startup. With asynchronous rollouts, it also loads the earlier versions of the weights that
+/// workers still have to sample from.
+fn restore_state(recovered: Recovered, inputs: &RunInputs, dir: &RunDir, weights: &WeightStore) -> RunState {
     let committed = recovered.committed;
     let digests = recovered.digests.clone();
     let mut state = state_of(inputs, recovered);
@@ -190,31 +206,32 @@ impl Actor {
     async fn run(
         mut self,
         mut inbox: mpsc::Receiver<Command>,
-        mut beats: mpsc::Receiver<Command>,
+        mut heartbeat_inbox: mpsc::Receiver<Command>,
         ticked: Arc<AtomicU64>,
     ) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        self.recall_without_signal().await;
-        self.recall_drift();
-        self.react().await;
-        self.end_if_lost().await;
-        let arrivals = self.answers.arrivals();
-        let mut open = true;
-        let mut burst = Vec::with_capacity(BURST);
-        let mut heard = Vec::new();
-        // Pending ledger writes are acknowledged before the actor exits.
-        while open || self.answers.under_way() {
+        self.restore_groups_without_signal().await;
+        self.restore_drift();
+        self.handle_phase_change().await;
+        self.halt_if_sentinel_tripped().await;
+
+        let write_results = self.answers.write_results();
+        let mut is_open = true;
+        let mut commands = Vec::with_capacity(BURST);
+        let mut heartbeats = Vec::new();
+        // The actor exits once every handle is dropped, and every answer that it has accepted is on disk.
+        while is_open || self.answers.has_pending_writes() {
             tokio::select! {
-                n = inbox.recv_many(&mut burst, BURST), if open => {
-                    open = n > 0;
-                    for command in burst.drain(..) {
+                received = inbox.recv_many(&mut commands, BURST), if is_open => {
+                    is_open = received > 0;
+                    for command in commands.drain(..) {
                         self.handle(command).await;
                     }
                 }
-                () = arrivals.wait() => self.recorded().await,
-                1.. = beats.recv_many(&mut heard, QUEUE), if open => {
-                    for heartbeat in heard.drain(..) {
+                () = write_results.wait() => self.finish_durable_answers().await,
+                1.. = heartbeat_inbox.recv_many(&mut heartbeats, QUEUE), if is_open => {
+                    for heartbeat in heartbeats.drain(..) {
                         self.handle(heartbeat).await;
                     }
                 }
@@ -226,6 +243,7 @@ impl Actor {
         }
     }
 
+    /// Carries out one command. Errors in sending a reply are ignored, because they only mean that the caller has gone.
     async fn handle(&mut self, command: Command) {
         self.forgive_stall();
         match command {
@@ -246,19 +264,19 @@ impl Actor {
                 }
             }
             Command::MustSleep { caller, asleep, reply } => drop(reply.send(self.must_sleep(&caller, asleep))),
-            Command::WorkOf { caller, lease, reply } => {
-                drop(reply.send(self.known(&caller).map(|()| self.state.task_of(lease))));
+            Command::FindTask { caller, lease, reply } => {
+                drop(reply.send(self.check_caller(&caller).map(|()| self.state.task_of(lease))));
             }
             Command::Hold { caller, lease, reply } => {
                 let now = self.epoch.now();
-                drop(reply.send(self.known(&caller).map(|()| self.state.hold(now, &caller.caller_id, lease))));
+                drop(reply.send(self.check_caller(&caller).map(|()| self.state.hold(now, &caller.caller_id, lease))));
             }
             Command::Submit { caller, lease, fence, answer, reply } => {
                 self.submit(&caller, lease, fence, answer, reply).await
             }
             Command::Invalid { caller, lease, fence, reason, reply } => {
-                let booked = self.invalid(&caller, lease, fence, &reason).await;
-                drop(reply.send(booked));
+                let outcome = self.reject_submission(&caller, lease, fence, &reason).await;
+                drop(reply.send(outcome));
             }
             Command::FormGroup { caller, meeting, reply } => drop(reply.send(self.form_group(&caller, meeting))),
             Command::NextBatch { caller, step, reply } => {
@@ -266,11 +284,11 @@ impl Actor {
                 drop(reply.send(batch));
             }
             Command::JudgePublish { caller, version, digest, reply } => {
-                let judged = self.first_speaks(&caller).map(|()| self.state.judge_publish(version, &digest));
+                let judged = self.check_rank_zero(&caller).map(|()| self.state.judge_publish(version, &digest));
                 drop(reply.send(judged));
             }
             Command::JudgeTeacher { caller, version, reply } => {
-                drop(reply.send(self.first_speaks(&caller).map(|()| self.state.judge_teacher(version))));
+                drop(reply.send(self.check_rank_zero(&caller).map(|()| self.state.judge_teacher(version))));
             }
             Command::Publish { caller, published, reply } => {
                 let outcome = self.publish(&caller, *published).await;
@@ -285,27 +303,32 @@ impl Actor {
                 drop(reply.send(done));
             }
             Command::ProcessGone { pid } => {
-                let id = self.state.member_of_pid(pid);
-                id.into_iter().for_each(|id| self.lose(&id, Departure::ProcessEnded));
+                if let Some(id) = self.state.member_of_pid(pid) {
+                    self.lose(&id, Departure::ProcessEnded);
+                }
             }
-            Command::GroupGone => self.state.learners().iter().for_each(|id| self.lose(id, Departure::GroupEnded)),
+            Command::GroupGone => {
+                for id in self.state.learners() {
+                    self.lose(&id, Departure::GroupEnded);
+                }
+            }
             Command::Preempt => self.preempt().await,
             Command::Interrupt => self.interrupt().await,
             Command::FinalCheck { name } => self.observed.tally.final_check = name,
             Command::Status { reply } => drop(reply.send(self.status())),
             Command::Stop { end } => self.finish(end).await,
         }
-        self.react().await;
+        self.handle_phase_change().await;
     }
 
     /// Checks that the caller belongs to this run and epoch, and that the run has neither failed nor halted.
-    /// The state machine checks membership.
-    pub(super) fn known(&self, caller: &v1::Caller) -> Result<(), Refusal> {
+    /// The scheduler checks that the caller has joined.
+    pub(super) fn check_caller(&self, caller: &v1::Caller) -> Result<(), Refusal> {
         self.epoch.admit(caller)?;
-        self.not_failed()
+        self.check_not_failed()
     }
 
-    pub(super) fn not_failed(&self) -> Result<(), Refusal> {
+    pub(super) fn check_not_failed(&self) -> Result<(), Refusal> {
         match &*self.end.borrow() {
             Some(RunEnd::Failed(reason) | RunEnd::FailedForGood(reason) | RunEnd::Halted(reason)) => {
                 Err(Refusal::Failed(reason.clone()))
@@ -314,7 +337,7 @@ impl Actor {
         }
     }
 
-    /// Wakes the long polls.
+    /// Wakes the calls that are waiting for a lease or a batch, so that they ask again.
     pub(super) fn wake(&self) {
         self.changes.send_modify(|n| *n += 1);
     }
@@ -326,34 +349,37 @@ impl Actor {
         }
     }
 
-    /// Handles a phase change, including completion of the run.
-    pub(super) async fn react(&mut self) {
+    /// Does the work that is due at the start of a new phase, and ends the run after its last. It does nothing if the
+    /// phase is unchanged.
+    pub(super) async fn handle_phase_change(&mut self) {
         self.report_ended_leases();
         let phase = self.state.phase();
         if self.announced == Some(phase) {
             return;
         }
         let before = self.announced.replace(phase);
+        // In the phase `Spell`, the model shows how it writes the listed answers. The list can be checked after that.
         if phase != Phase::Spell && matches!(before, None | Some(Phase::Spell)) {
             match self.inputs.check_choices() {
-                Ok(warning) => warning.into_iter().for_each(|warning| self.observed.note(warning)),
+                Ok(Some(warning)) => self.observed.note(warning),
+                Ok(None) => {}
                 Err(reason) => return self.fail_for_good(reason).await,
             }
         }
-        // With voters, the start model has shown its form when it voted.
+        // With voters, this note was already printed when the start model voted.
         if before == Some(Phase::Spell)
             && !self.inputs.config.teacher.has_voters()
             && let Some(example) = self.inputs.spelled_example()
         {
             self.observed.note(format!("the model answers in the form {example:?}"));
         }
-        if let Err(error) = self.pool().await {
+        if let Err(error) = self.compute_pseudo_labels().await {
             return self.fail(error.to_string()).await;
         }
         quorum_cluster::logging::about_step(phase.number().unwrap_or(self.state.committed()));
         self.observed.enter(self.epoch.now(), phase);
         if before.is_some() {
-            self.note_time().await;
+            self.store_elapsed_time().await;
         }
         self.wake();
         if phase == Phase::Complete {
@@ -364,7 +390,7 @@ impl Actor {
         }
     }
 
-    /// Handles preemption: ends the run as soon as its state is in a checkpoint.
+    /// Handles a notice of preemption (SIGUSR1). The run ends as soon as its last step is in a checkpoint.
     async fn preempt(&mut self) {
         self.preempt.ask(self.epoch.now());
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
@@ -374,7 +400,7 @@ impl Actor {
         }
     }
 
-    pub(super) fn ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         self.end.borrow().is_some()
     }
 
@@ -392,21 +418,23 @@ impl Actor {
 
     /// Ends the run. Only the first call has an effect.
     pub(super) async fn finish(&mut self, end: RunEnd) {
-        if self.ended() {
+        if self.has_ended() {
             return;
         }
-        self.note_time().await;
+        self.store_elapsed_time().await;
         self.wake();
         self.end.send_replace(Some(end));
     }
 
-    /// Stores the wall time, so that it accumulates across resumes.
-    async fn note_time(&mut self) {
-        let write = Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() };
-        let sampling = self.observed.tally.first_lease.filter(|_| self.inputs.sample_only.is_some());
-        let sampling =
-            sampling.map(|began| Write::Meta { key: SAMPLING_SECONDS, value: (self.epoch.now() - began).to_string() });
-        if let Err(e) = self.ledger.commit([write].into_iter().chain(sampling).collect()).await {
+    /// Stores the time that this coordinator has run, so that the run's total includes it after a resume.
+    async fn store_elapsed_time(&mut self) {
+        let mut writes = vec![Write::Seconds { epoch: self.epoch.number, seconds: self.epoch.now() }];
+        if self.inputs.sample_only.is_some()
+            && let Some(began) = self.observed.tally.first_lease
+        {
+            writes.push(Write::Meta { key: SAMPLING_SECONDS, value: (self.epoch.now() - began).to_string() });
+        }
+        if let Err(e) = self.ledger.commit(writes).await {
             tracing::warn!("{e}");
         }
     }

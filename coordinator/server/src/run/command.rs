@@ -24,7 +24,7 @@ pub enum RunEnd {
     Stopped,
     /// Checkpointed (or at least durable) and ended; members wait for the run to be resumed.
     Preempted,
-    /// Failed in a way that resuming cannot mend. Holds the reason and what to change.
+    /// Failed in a way that resuming cannot fix. Holds the reason and what to change.
     #[doc(hidden)]
     FailedForGood(String),
 }
@@ -108,7 +108,7 @@ pub(super) enum Command {
     MemberPages { reply: Reply<Vec<MemberPage>> },
     Lease { caller: v1::Caller, capacity: u32, top_up: Option<TopUp>, reply: Reply<(Vec<Grant>, bool)> },
     MustSleep { caller: v1::Caller, asleep: bool, reply: Reply<bool> },
-    WorkOf { caller: v1::Caller, lease: u64, reply: Reply<Option<Task>> },
+    FindTask { caller: v1::Caller, lease: u64, reply: Reply<Option<Task>> },
     Hold { caller: v1::Caller, lease: u64, reply: Reply<bool> },
     Submit { caller: v1::Caller, lease: u64, fence: u64, answer: Delivery, reply: Reply<v1::SubmitReply> },
     Invalid { caller: v1::Caller, lease: u64, fence: u64, reason: String, reply: Reply<()> },
@@ -219,7 +219,7 @@ impl Handle {
             return Ok(Some(task));
         }
         let caller = caller.clone();
-        self.ask(|reply| Command::WorkOf { caller, lease, reply }).await
+        self.ask(|reply| Command::FindTask { caller, lease, reply }).await
     }
 
     /// Keeps a lease alive while a user program processes its submitted group.

@@ -7,7 +7,7 @@ use quorum_core::metric;
 
 impl Actor {
     pub(super) fn assess_drift(&self) -> Option<Drift> {
-        let saved_steps = Vec::from_iter(self.there().map(|checkpoint| checkpoint.steps));
+        let saved_steps = Vec::from_iter(self.list_checkpoints_on_disk().map(|checkpoint| checkpoint.steps));
         self.inputs.assess_drift(self.guard.sentinel.rollbacks(), &saved_steps)
     }
 
@@ -17,7 +17,7 @@ impl Actor {
     }
 
     /// When the coordinator starts: says if the settings leave nothing to check, and restores the gauges.
-    pub(super) fn recall_drift(&self) {
+    pub(super) fn restore_drift(&self) {
         let Some(drift) = self.assess_drift() else { return };
         if let Some(&newest) = drift.checks.last() {
             export_check(newest);
@@ -56,7 +56,7 @@ impl Actor {
             warning += &format!("; Ctrl-C stops the run; {}", drift.advise_with_command(self.dir.path()));
         }
         self.observed.note(warning);
-        self.end_if_lost().await;
+        self.halt_if_sentinel_tripped().await;
     }
 }
 

@@ -3,7 +3,7 @@
 use super::actor::Actor;
 use super::command::Reply;
 use super::error::RunError;
-use super::leases::{group_row, reply_of};
+use super::leases::{encode_group, make_reply};
 use quorum_core::group::Group;
 use quorum_core::task::TaskKind;
 use quorum_core::vote::vote;
@@ -14,7 +14,7 @@ use quorum_store::ledger::Write;
 use quorum_store::record::skipped;
 
 impl Actor {
-    pub(super) async fn failure(
+    pub(super) async fn handle_failure(
         &mut self,
         caller: &v1::Caller,
         lease: u64,
@@ -48,7 +48,7 @@ impl Actor {
                 self.observed.note(message);
             }
             self.wake();
-            return drop(reply.send(Ok(reply_of(outcome, ""))));
+            return drop(reply.send(Ok(make_reply(outcome, ""))));
         };
         if self.whole_step_failed(task) {
             let last = reasons.last().map_or("", String::as_str);
@@ -60,8 +60,8 @@ impl Actor {
             Ok(writes) => {
                 let is_quarantine = |write: &Write| matches!(write, Write::Quarantine { .. });
                 self.observed.tally.quarantined += u64::from(writes.iter().any(is_quarantine));
-                self.answers.wait(task, SubmitOutcome::Accepted, reply);
-                self.write(task, 0, writes).await;
+                self.answers.reply_when_durable(task, SubmitOutcome::Accepted, reply);
+                self.write_answer(task, 0, writes).await;
             }
             Err(error) => self.fail(error.to_string()).await,
         }
@@ -114,7 +114,7 @@ impl Actor {
             }
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
                 let samples = task.purpose.samples(&self.inputs.config).len();
-                self.eval_write(task, self.inputs.grade_failure(task, samples))?
+                self.add_to_evaluation(task, self.inputs.grade_failure(task, samples))?
             }
         };
         let skipped_row = skipped::describe_row(&self.inputs, task.purpose, task.step, row, reasons);
@@ -132,7 +132,7 @@ impl Actor {
     /// The placeholder vote for a question that has no responses.
     fn empty_vote(&mut self, task: Task) -> Result<Write, RunError> {
         let answer = TeacherAnswer::from_vote(vote(&[], &self.inputs.config.vote));
-        self.side_vote_write(task, answer)
+        self.add_side_vote(task, answer)
     }
 
     /// The placeholder group for a prompt that has no responses.
@@ -147,6 +147,6 @@ impl Actor {
             vote,
             rewards: Vec::new(),
         };
-        group_row(&empty, "", "")
+        encode_group(&empty, "", "")
     }
 }

@@ -27,7 +27,7 @@ impl GivenUp {
 
     /// Whether `step` skips `row`. The first `max_lag` steps never do, whatever the timing, since they may have been
     /// sampled before the row failed.
-    pub(super) fn spares(&self, row: u64, step: u64, max_lag: u64) -> bool {
+    pub(super) fn skips(&self, row: u64, step: u64, max_lag: u64) -> bool {
         self.rows.get(&row).is_some_and(|since| step >= since + max_lag)
     }
 
@@ -62,8 +62,8 @@ mod tests {
         let mut given_up = GivenUp::new([(7, 5)].into());
         given_up.add(7, Task { purpose: TaskKind::Train, step: 9, slot: 0 });
         given_up.add(8, Task { purpose: TaskKind::Teach, step: 9, slot: 0 });
-        assert_eq!([4, 5, 6].map(|step| given_up.spares(7, step, 0)), [false, true, true]);
-        assert_eq!([5, 6, 7].map(|step| given_up.spares(7, step, 2)), [false, false, true]);
-        assert_eq!([8, 9].map(|step| given_up.spares(8, step, 0)), [false, true]);
+        assert_eq!([4, 5, 6].map(|step| given_up.skips(7, step, 0)), [false, true, true]);
+        assert_eq!([5, 6, 7].map(|step| given_up.skips(7, step, 2)), [false, false, true]);
+        assert_eq!([8, 9].map(|step| given_up.skips(8, step, 0)), [false, true]);
     }
 }

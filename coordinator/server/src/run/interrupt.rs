@@ -7,7 +7,7 @@ impl Actor {
     pub(super) async fn interrupt(&mut self) {
         self.interrupted_at.get_or_insert(self.epoch.now());
         self.stop_if_interrupted().await;
-        if self.ended() {
+        if self.has_ended() {
             return;
         }
 
@@ -34,7 +34,7 @@ impl Actor {
 
     /// Stops an interrupted run if its last step is saved, or cannot be saved.
     pub(super) async fn stop_if_interrupted(&mut self) {
-        let Some(since) = self.interrupted_at.filter(|_| !self.ended()) else { return };
+        let Some(since) = self.interrupted_at.filter(|_| !self.has_ended()) else { return };
         let committed = self.state.committed();
         let is_saved = self.checkpoints.first().map_or(0, |newest| newest.steps) == committed;
         if !is_saved {

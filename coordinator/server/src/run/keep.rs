@@ -9,7 +9,7 @@ use quorum_store::rundir::Keep;
 
 impl Actor {
     /// Records a checkpoint of the newest version that was written in the background. Idempotent.
-    pub(super) async fn name_checkpoint(&mut self, row: CheckpointRow) -> Result<(), RunError> {
+    pub(super) async fn record_background_checkpoint(&mut self, row: CheckpointRow) -> Result<(), RunError> {
         if row.steps != self.state.committed() || self.checkpoints.first().is_some_and(|c| c.steps == row.steps) {
             return Ok(());
         }
@@ -55,18 +55,18 @@ impl Actor {
     }
 
     /// Checkpoints that exist on disk, newest first.
-    pub(super) fn there(&self) -> impl Iterator<Item = &CheckpointRow> {
+    pub(super) fn list_checkpoints_on_disk(&self) -> impl Iterator<Item = &CheckpointRow> {
         self.checkpoints.iter().filter(|c| self.dir.checkpoint(&c.name).is_dir())
     }
 
     /// The step count of the checkpoint with the best greedy accuracy on the held-out questions; ties go to the newest.
     fn best_checkpoint(&self) -> Option<u64> {
-        let saved = self.there().map(|checkpoint| checkpoint.steps);
+        let saved = self.list_checkpoints_on_disk().map(|checkpoint| checkpoint.steps);
         BestStep::find(&self.evaluations, self.state.terms().questions, saved).map(|best| best.step)
     }
 
     /// Checkpoints that are not pruned, newest first.
-    pub(super) fn retained(&self) -> Vec<CheckpointRow> {
+    pub(super) fn list_retained_checkpoints(&self) -> Vec<CheckpointRow> {
         self.keep().part(&self.checkpoints).0.into_iter().cloned().collect()
     }
 }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Cache capacity. When it is exceeded, the cache is cleared and lookups fall back to the actor.
-const MOST: usize = 1 << 16;
+const MAX_ENTRIES: usize = 1 << 16;
 
 /// Tasks by lease, instruction set by caller id; cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -20,7 +20,7 @@ impl Leased {
             return;
         }
         let mut leased = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if leased.len() + grants.len() > MOST {
+        if leased.len() + grants.len() > MAX_ENTRIES {
             leased.clear();
         }
         leased.extend(grants.iter().map(|g| (g.lease, g.task)));
@@ -30,7 +30,7 @@ impl Leased {
     /// unknown.
     pub(super) fn joined(&self, id: &str, instruction_set: &str) {
         let mut sets = self.1.lock().unwrap_or_else(PoisonError::into_inner);
-        if sets.len() >= MOST && !sets.contains_key(id) {
+        if sets.len() >= MAX_ENTRIES && !sets.contains_key(id) {
             sets.clear();
         }
         sets.insert(id.to_owned(), instruction_set.to_owned());

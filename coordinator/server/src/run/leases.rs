@@ -1,8 +1,10 @@
-//! Leases and submissions: admit, persist, reply.
-//! Many submissions are written concurrently, and each gets its reply after its own commit.
+//! The actor's side of the Rollout service: it leases prompts to workers, and records the groups that they submit.
+//!
+//! A group arrives here validated and rewarded. If the scheduler accepts it, the group goes to the ledger, and the
+//! actor turns to other commands. The worker gets its reply only when the group is on disk.
 
 use super::actor::Actor;
-use super::answers::Recorded;
+use super::answers::{WaitingCall, WriteResult};
 use super::command::{Delivery, Reply};
 use super::counts;
 use super::error::RunError;
@@ -10,32 +12,44 @@ use prost::Message;
 use quorum_core::group::Group;
 use quorum_core::task::TaskKind;
 use quorum_labels::check::Checked;
-use quorum_labels::evaluate::Graded;
+use quorum_labels::evaluate::{Graded, metrics_by_version};
 use quorum_labels::reward::is_dropped;
 use quorum_labels::reward_program::RewardDetails;
 use quorum_proto::v1::{self, SubmitOutcome, SubmitReply};
 use quorum_scheduler::{Admission, Grant, Phase, Refusal, Task, TopUp};
 use quorum_store::ledger::Write;
 
-pub(crate) fn reply_of(outcome: SubmitOutcome, reason: impl Into<String>) -> SubmitReply {
+/// A group that the Rollout service has validated, and then rewarded or graded.
+struct SubmittedGroup {
+    checked: Checked,
+    /// For a training group, its write to the ledger. The service encodes that, to spare the actor the work.
+    encoded: Option<Box<Write>>,
+    /// The version of the weights that sampled the group.
+    version: u64,
+    generate_seconds: f64,
+}
+
+pub(crate) fn make_reply(outcome: SubmitOutcome, reason: impl Into<String>) -> SubmitReply {
     SubmitReply { outcome: outcome.into(), reason: reason.into() }
 }
 
 impl Actor {
+    /// Leases up to `capacity` prompts to a worker. Also returns whether the run is complete.
     pub(super) async fn lease(
         &mut self,
         caller: &v1::Caller,
         capacity: u32,
         top_up: Option<TopUp>,
     ) -> Result<(Vec<Grant>, bool), Refusal> {
-        self.known(caller)?;
+        self.check_caller(caller)?;
         let complete = self.state.phase() == Phase::Complete;
-        if self.ended() {
+        if self.has_ended() {
             return Ok((Vec::new(), complete));
         }
         let now = self.epoch.now();
         let mut grants = Vec::new();
-        // Repeat only if every granted prompt was skipped: the first non-empty grant is the worker's whole share.
+        // The scheduler grants the worker's whole share at once, so ask again only if all of those prompts were
+        // skipped.
         while grants.is_empty() {
             let more = match top_up {
                 Some(engine) => self.state.top_up(now, &caller.caller_id, capacity, engine)?,
@@ -45,7 +59,7 @@ impl Actor {
                 break;
             }
             for grant in more {
-                if !self.skip(&caller.caller_id, &grant).await {
+                if !self.skip_if_row_failed(&caller.caller_id, &grant).await {
                     grants.push(grant);
                 }
             }
@@ -54,28 +68,29 @@ impl Actor {
         Ok((grants, complete))
     }
 
-    /// If the grant's row failed in an earlier step, records an empty group without leasing it to a worker, and returns
-    /// true.
-    async fn skip(&mut self, id: &str, grant: &Grant) -> bool {
+    /// If no worker could answer the grant's row in an earlier step, records an empty group for it instead of trying
+    /// again, and returns true.
+    async fn skip_if_row_failed(&mut self, id: &str, grant: &Grant) -> bool {
         let task = grant.task;
         if !task.purpose.trains() || self.given_up.is_empty() {
             return false;
         }
         let Ok(row) = self.inputs.record(task).map(|r| r.row) else { return false };
-        let spared = self.given_up.spares(row, task.step, self.state.terms().max_lag);
-        if !spared || !self.state.give_up(self.epoch.now(), id, grant) {
+        let has_failed = self.given_up.skips(row, task.step, self.state.terms().max_lag);
+        if !has_failed || !self.state.give_up(self.epoch.now(), id, grant) {
             return false;
         }
         match self.empty_group(task, row) {
             Ok(write) => {
                 self.state.mark_no_signal(task);
-                self.write(task, 0, vec![write]).await;
+                self.write_answer(task, 0, vec![write]).await;
             }
             Err(error) => self.fail(error.to_string()).await,
         }
         true
     }
 
+    /// Handles a worker's answer to a lease, which is a group or the reason why it has none.
     pub(super) async fn submit(
         &mut self,
         caller: &v1::Caller,
@@ -84,42 +99,44 @@ impl Actor {
         answer: Delivery,
         reply: Reply<SubmitReply>,
     ) {
-        if let Err(refusal) = self.known(caller) {
+        if let Err(refusal) = self.check_caller(caller) {
             let _ = reply.send(Err(refusal));
             return;
         }
         match answer {
-            Delivery::Failure(reason) => self.failure(caller, lease, fence, &reason, reply).await,
+            Delivery::Failure(reason) => self.handle_failure(caller, lease, fence, &reason, reply).await,
             Delivery::Group { checked, row, version, generate_seconds } => {
-                self.group(caller, lease, fence, (version, generate_seconds), (*checked, row), reply).await;
+                let group = SubmittedGroup { checked: *checked, encoded: row, version, generate_seconds };
+                self.admit_group(caller, lease, fence, group, reply).await;
             }
         }
     }
 
-    async fn group(
+    /// Records a group if its lease is still valid, and if no other group has answered that prompt.
+    async fn admit_group(
         &mut self,
         caller: &v1::Caller,
         lease: u64,
         fence: u64,
-        (version, seconds): (u64, f64),
-        checked: (Checked, Option<Box<Write>>),
+        group: SubmittedGroup,
         reply: Reply<SubmitReply>,
     ) {
         let task = self.state.task_of(lease);
-        let admission = self.state.submit(self.epoch.now(), &caller.caller_id, lease, fence, version);
+        let admission = self.state.submit(self.epoch.now(), &caller.caller_id, lease, fence, group.version);
         let (outcome, reason) = match (admission, task) {
             (Err(refusal), _) => {
                 let _ = reply.send(Err(refusal));
                 return;
             }
             (Ok(Admission::Record), Some(task)) => {
-                self.observed.lease_ended(lease, "accepted", Some(seconds));
-                self.record(task, caller, checked, reply).await;
+                self.observed.lease_ended(lease, "accepted", Some(group.generate_seconds));
+                self.record_group(task, caller, group, reply).await;
                 return;
             }
+            // The first copy is still being written, so this reply must wait for it too.
             (Ok(Admission::Duplicate { durable: false }), Some(task)) => {
                 counts::submission(SubmitOutcome::Duplicate);
-                self.answers.wait(task, SubmitOutcome::Duplicate, reply);
+                self.answers.reply_when_durable(task, SubmitOutcome::Duplicate, reply);
                 return;
             }
             (Ok(Admission::Duplicate { .. }), _) => (SubmitOutcome::Duplicate, String::new()),
@@ -128,62 +145,58 @@ impl Actor {
             (Ok(Admission::Record), None) => (SubmitOutcome::StaleFence, "the lease is not known".into()),
         };
         counts::submission(outcome);
-        let _ = reply.send(Ok(reply_of(outcome, reason)));
+        let _ = reply.send(Ok(make_reply(outcome, reason)));
     }
 
-    async fn record(
+    /// Adds an accepted group to the metrics, and starts to write it to the ledger.
+    async fn record_group(
         &mut self,
         task: Task,
         caller: &v1::Caller,
-        (checked, row): (Checked, Option<Box<Write>>),
+        submitted: SubmittedGroup,
         reply: Reply<SubmitReply>,
     ) {
         counts::submission(SubmitOutcome::Accepted);
-        let (write, tokens) = match checked {
+        let (tokens, write) = match submitted.checked {
             Checked::Train(group) => {
                 self.observed.group(&group, &self.inputs);
                 if is_dropped(&self.inputs.config, &group.vote, &group.rewards) {
                     self.state.mark_no_signal(task);
                 }
-                let tokens = group.count_tokens();
-                match row.map_or_else(|| group_row(&group, &caller.caller_id, ""), |row| Ok(*row)) {
-                    Ok(write) => (write, tokens),
-                    Err(error) => return self.fail(error.to_string()).await,
-                }
+                let write = match submitted.encoded {
+                    Some(write) => Ok(*write),
+                    None => encode_group(&group, &caller.caller_id, ""),
+                };
+                (group.count_tokens(), write)
             }
-            Checked::Eval(outcome) => {
-                let tokens = outcome.tokens;
-                match self.eval_write(task, outcome) {
-                    Ok(write) => (write, tokens),
-                    Err(error) => return self.fail(error.to_string()).await,
-                }
-            }
+            Checked::Eval(graded) => (graded.tokens, self.add_to_evaluation(task, graded)),
             Checked::Taught(teacher_answer, tokens) => {
                 if task.purpose == TaskKind::Teach {
                     self.observed.record_teacher_vote(&teacher_answer.vote);
                 }
-                match self.side_vote_write(task, teacher_answer) {
-                    Ok(write) => (write, tokens),
-                    Err(error) => return self.fail(error.to_string()).await,
-                }
+                (tokens, self.add_side_vote(task, teacher_answer))
             }
         };
-        self.answers.wait(task, SubmitOutcome::Accepted, reply);
-        self.write(task, tokens, vec![write]).await;
+        let write = match write {
+            Ok(write) => write,
+            Err(error) => return self.fail(error.to_string()).await,
+        };
+        self.answers.reply_when_durable(task, SubmitOutcome::Accepted, reply);
+        self.write_answer(task, tokens, vec![write]).await;
     }
 
-    /// Sends writes to the ledger; `recorded` handles them once they are durable.
-    pub(super) async fn write(&mut self, task: Task, tokens: u64, writes: Vec<Write>) {
-        let note = self.answers.hand_over(task, tokens);
+    /// Sends a task's answer to the ledger without waiting. [`Self::finish_durable_answers`] handles the result.
+    pub(super) async fn write_answer(&mut self, task: Task, tokens: u64, writes: Vec<Write>) {
+        let note = self.answers.begin_write(task, tokens);
         self.ledger.write_noted(writes, note).await;
     }
 
-    /// Applies all answers that became durable, and replies to the callers waiting for them.
-    pub(super) async fn recorded(&mut self) {
+    /// Tells the scheduler of the answers that have reached the disk, and replies to the workers that submitted them.
+    pub(super) async fn finish_durable_answers(&mut self) {
         self.forgive_stall();
-        for (Recorded { task, tokens, result }, waiting) in self.answers.take() {
+        for (WriteResult { task, tokens, result }, waiting) in self.answers.take_finished() {
             if let Err(error) = result {
-                // No reply is sent: the callers see the stream end and retry with the next coordinator.
+                // The workers get no reply. Their prompts are sampled again when the run is resumed.
                 drop(waiting);
                 self.fail(error.to_string()).await;
                 continue;
@@ -195,13 +208,15 @@ impl Actor {
                 // New prompts are pending, so wake the workers that found none.
                 self.wake();
             }
-            for (outcome, reply) in waiting {
-                let _ = reply.send(Ok(reply_of(outcome, "")));
+            for WaitingCall { outcome, reply } in waiting {
+                let _ = reply.send(Ok(make_reply(outcome, "")));
             }
             self.observed.progress(&self.state, tokens);
             if self.inputs.sample_only.is_some() {
                 continue;
             }
+
+            // If the phase has moved on, this was its last answer.
             if task.purpose.grades() && self.state.phase() != (Phase::Evaluate { version: task.step }) {
                 self.announce_evaluation(task.step);
             }
@@ -212,11 +227,23 @@ impl Actor {
                 self.announce_drift(task.step).await;
             }
         }
-        self.react().await;
+        self.handle_phase_change().await;
+    }
+
+    /// Reports the metrics of a finished evaluation and writes its per-question file.
+    fn announce_evaluation(&mut self, version: u64) {
+        let Some(evaluation) = self.evaluations.get(&version) else { return };
+        let Some(metrics) = evaluation.metrics(self.state.terms().questions) else { return };
+        let all = metrics_by_version(&self.evaluations, self.state.terms().questions);
+        let written = self.dir.write_evaluation(version, self.state.terms().steps, evaluation);
+        if let Err(e) = written.and_then(|()| self.dir.rewrite_evaluation_metrics(&all)) {
+            tracing::warn!("{e}");
+        }
+        self.observed.evaluated(version, metrics, &self.dir);
     }
 
     /// Adds an answered question to its evaluation, and returns the ledger write.
-    pub(super) fn eval_write(&mut self, task: Task, outcome: Graded) -> Result<Write, RunError> {
+    pub(super) fn add_to_evaluation(&mut self, task: Task, outcome: Graded) -> Result<Write, RunError> {
         let row = self.inputs.record(task)?.row;
         let json = serde_json::to_string(&outcome)?;
         self.evaluations.entry(task.step).or_default().add(task.slot, row, task.purpose, outcome);
@@ -224,16 +251,16 @@ impl Actor {
     }
 }
 
-/// The ledger write for a training group that `worker` sampled on `instruction_set` (empty if unknown).
+/// Encodes a training group as a write to the ledger. `instruction_set` is the worker's, or empty if it is unknown.
 ///
 /// # Errors
 /// The group cannot be encoded.
-pub(crate) fn group_row(group: &Group, worker: &str, instruction_set: &str) -> Result<Write, RunError> {
-    rewarded_group_row(group, worker, instruction_set, &RewardDetails::default())
+pub(crate) fn encode_group(group: &Group, worker: &str, instruction_set: &str) -> Result<Write, RunError> {
+    encode_rewarded_group(group, worker, instruction_set, &RewardDetails::default())
 }
 
-/// The same, with what the user's reward code has said about the group.
-pub(crate) fn rewarded_group_row(
+/// As [`encode_group`], and includes the details that the user's reward code has reported.
+pub(crate) fn encode_rewarded_group(
     group: &Group,
     worker: &str,
     instruction_set: &str,

@@ -39,7 +39,7 @@ pub const SERVED: &str = "sampling on a server: objective.correction compensates
 
 impl Actor {
     pub(super) fn join(&mut self, id: &str, member: Member) -> Result<Joined, Refusal> {
-        self.not_failed()?;
+        self.check_not_failed()?;
         let now = self.epoch.now();
         let role = member.role;
         let rank = member.rank;
@@ -88,7 +88,7 @@ impl Actor {
 
     /// Takes a learner rank back after an outage.
     pub(super) fn carry_on(&mut self, id: &str, member: Member, held: &v1::HeldWeights) -> Result<Joined, Refusal> {
-        self.not_failed()?;
+        self.check_not_failed()?;
         let now = self.epoch.now();
         let was_formed = self.state.group_formed();
         let member = Member { joined: now, last_seen: now, last_heartbeat: now, ..member };
@@ -114,7 +114,7 @@ impl Actor {
     pub(super) fn heartbeat(&mut self, r: v1::HeartbeatRequest) -> Result<Beat, Refusal> {
         let now = self.epoch.now();
         let caller = r.caller.unwrap_or_default();
-        self.known(&caller)?;
+        self.check_caller(&caller)?;
         let id = &caller.caller_id;
         let beat = self.state.heartbeat(now, id, r.version, r.tokens_per_second, r.generated_tokens_total)?;
         self.state.record_starting(now, id, r.starting);
@@ -122,7 +122,7 @@ impl Actor {
             // Without a copy, the page would keep the connection's whole buffer alive.
             self.state.record_metrics_page(id, Bytes::copy_from_slice(&r.metrics));
         }
-        self.pause.hear(id, r.disk_full);
+        self.pause.note_disk_full(id, r.disk_full);
         if r.idle && self.state.holds_nothing(now, id) {
             tracing::info!(id, "reassigning leases that their worker does not know about");
             self.wake();
@@ -131,7 +131,7 @@ impl Actor {
     }
 
     pub(super) fn must_sleep(&mut self, caller: &v1::Caller, asleep: bool) -> Result<bool, Refusal> {
-        self.known(caller)?;
+        self.check_caller(caller)?;
         if asleep && self.state.sleeps(&caller.caller_id) {
             self.wake();
         }
@@ -163,7 +163,7 @@ impl Actor {
             return self.fail(message).await;
         }
         // The launcher reports the errors of its own processes.
-        if self.ended() || self.is_child(id) || self.observed.complaints.about(self.epoch.now(), id).is_none() {
+        if self.has_ended() || self.is_child(id) || self.observed.complaints.about(self.epoch.now(), id).is_none() {
             return;
         }
         self.observed.note(message.clone());
@@ -178,7 +178,7 @@ impl Actor {
 
     /// Tells the user that a worker has joined or left, unless the coordinator started that worker itself.
     fn announce_worker(&self, id: &str, change: &str) {
-        if self.ended() || self.is_child(id) {
+        if self.has_ended() || self.is_child(id) {
             return;
         }
         let workers = self.state.members().filter(|(_, member)| member.role == Role::RolloutWorker).count() as u64;
@@ -196,14 +196,14 @@ impl Actor {
     }
 
     /// Checks that the caller is rank 0, which acts for all ranks.
-    pub(super) fn first_speaks(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
-        self.known(caller)?;
+    pub(super) fn check_rank_zero(&mut self, caller: &v1::Caller) -> Result<(), Refusal> {
+        self.check_caller(caller)?;
         self.state.touch_first(self.epoch.now(), &caller.caller_id)
     }
 
     /// Handles a rank's request to form the learner group.
     pub(super) fn form_group(&mut self, caller: &v1::Caller, meeting: Meeting) -> Result<(u64, Formation), Refusal> {
-        self.known(caller)?;
+        self.check_caller(caller)?;
         let met = self.state.group_formed();
         let formation = self.state.form_group(self.epoch.now(), &caller.caller_id, meeting)?;
         if !met && self.state.group_formed() {

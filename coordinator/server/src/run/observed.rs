@@ -73,7 +73,7 @@ impl Observed {
     }
 
     /// Reports which step the learner repeats. That time does not count towards the open step.
-    pub(super) fn repeat(&mut self, now: Seconds, repeat: Option<Repeat>) {
+    pub(super) fn report_replay(&mut self, now: Seconds, repeat: Option<Repeat>) {
         if self.repeating != repeat {
             self.repeating = repeat;
             self.tally.step.restart(now);
@@ -164,7 +164,7 @@ impl Observed {
     ///
     /// # Errors
     /// metrics.jsonl or timing.jsonl cannot be written, for a reason other than a full disk.
-    pub(super) fn write(
+    pub(super) fn write_metrics(
         &mut self,
         now: Seconds,
         version: u64,
@@ -184,7 +184,7 @@ impl Observed {
     }
 
     /// Reports a step once it is committed and all follow-up work is done.
-    pub(super) fn step(&mut self, request: &Committing, record: &StepRecord, terms: &Terms) {
+    pub(super) fn report_step(&mut self, request: &Committing, record: &StepRecord, terms: &Terms) {
         let steps = terms.steps;
         // The learner's own series ends when it is lost.
         metric::LEARNER_LAST_STEP_TIMESTAMP_SECONDS.with([]).set(read_unix_time());

@@ -28,7 +28,7 @@ pub(super) enum DiskSpace {
 
 impl Pause {
     /// Records what a member cannot write; `full` is empty if its disk has space.
-    pub(super) fn hear(&mut self, id: &str, full: String) {
+    pub(super) fn note_disk_full(&mut self, id: &str, full: String) {
         if full.is_empty() {
             self.members.remove(id);
         } else {
@@ -37,7 +37,7 @@ impl Pause {
     }
 
     /// Returns what one of the members cannot write, and forgets former members.
-    pub(super) fn heard(&mut self, is_member: impl Fn(&str) -> bool) -> Option<String> {
+    pub(super) fn find_full_disk(&mut self, is_member: impl Fn(&str) -> bool) -> Option<String> {
         self.members.retain(|id, _| is_member(id));
         self.members.values().next().cloned()
     }
@@ -116,10 +116,10 @@ mod tests {
     #[test]
     fn members_that_are_gone_have_no_say() {
         let mut pause = Pause::default();
-        pause.hear("a", "/tmp".into());
-        pause.hear("b", "/var".into());
-        assert_eq!(pause.heard(|id| id == "b").as_deref(), Some("/var"));
-        pause.hear("b", String::new());
-        assert_eq!(pause.heard(|_| true), None);
+        pause.note_disk_full("a", "/tmp".into());
+        pause.note_disk_full("b", "/var".into());
+        assert_eq!(pause.find_full_disk(|id| id == "b").as_deref(), Some("/var"));
+        pause.note_disk_full("b", String::new());
+        assert_eq!(pause.find_full_disk(|_| true), None);
     }
 }

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, HashSet};
 impl Actor {
     /// Pools every complete teacher generation that has no stored pseudo-labels.
     /// No lease or batch is handed out meanwhile.
-    pub(super) async fn pool(&mut self) -> Result<(), RunError> {
+    pub(super) async fn compute_pseudo_labels(&mut self) -> Result<(), RunError> {
         let phase = self.state.phase();
         if !self.inputs.config.pools() || phase == Phase::Spell {
             return Ok(());

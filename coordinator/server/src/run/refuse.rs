@@ -17,13 +17,13 @@ const NAMED: usize = 3;
 impl Actor {
     /// Drops groups of the open step, then resamples them or fails the run. Requests for any other step are ignored.
     pub(super) async fn refuse(&mut self, request: &v1::RefuseRequest) -> Result<(), Refusal> {
-        self.first_speaks(&request.caller.clone().unwrap_or_default())?;
+        self.check_rank_zero(&request.caller.clone().unwrap_or_default())?;
         let step = request.step;
         if self.state.phase() != (Phase::Train { step }) || request.groups.is_empty() {
             return Ok(());
         }
         // Damaged groups are detected when the batch is read.
-        let stored: Vec<v1::GroupMsg> = match self.stored(step).await {
+        let stored: Vec<v1::GroupMsg> = match self.load_groups(step).await {
             Ok(stored) => stored.into_iter().filter_map(|(_, group)| group.ok()).collect(),
             Err(error) => {
                 self.fail(error.to_string()).await;

@@ -13,7 +13,7 @@ use quorum_store::record::{skipped, tensorboard};
 impl Actor {
     /// Undoes the steps after `loaded` if `learner` cannot replay them.
     /// Rewinds only to the newest checkpoint: discarding one is the user's decision.
-    pub(super) async fn rewind_for(&mut self, learner: &str, loaded: &Published) -> Result<(), RunError> {
+    pub(super) async fn rewind_if_not_replayable(&mut self, learner: &str, loaded: &Published) -> Result<(), RunError> {
         let to = loaded.version;
         let committed = self.state.committed();
         let newest = self.checkpoints.first().map_or(0, |c| c.steps);
@@ -21,7 +21,7 @@ impl Actor {
             || to >= committed
             || self.state.digest(to) != Some(&loaded.digest)
             || self.is_exact(learner)
-            || self.ended()
+            || self.has_ended()
         {
             return Ok(());
         }
@@ -33,8 +33,8 @@ impl Actor {
         };
         // Flush pending answers before the ledger is truncated.
         self.ledger.commit(Vec::new()).await.map_err(RunError::Uncommitted)?;
-        self.recorded().await;
-        if self.answers.under_way() {
+        self.finish_durable_answers().await;
+        if self.answers.has_pending_writes() {
             return Err(RunError::Uncommitted(quorum_store::ledger::LedgerError::Full { path: self.dir.ledger() }));
         }
         self.dir.remove_unnamed_checkpoints(&self.checkpoints);
@@ -76,11 +76,11 @@ impl Actor {
         self.evaluations = recovery.evaluations;
         *inputs.drift.lock_log() = recovery.drift;
         self.given_up = GivenUp::new(recovery.bad_rows);
-        self.sound = None;
+        self.validated_step = None;
         inputs.teacher.forget_after(history.committed());
         self.weights.clear();
         self.state.rewind(self.epoch.now(), recovery.recovered).iter().for_each(|id| self.weights.fanout.lose(id));
-        self.recall_without_signal().await;
+        self.restore_groups_without_signal().await;
         self.dir.rewrite_metrics(&history.steps)?;
         self.dir.write(skipped::FILE, &skipped::lines(&skipped::all(&inputs, &history.quarantine)))?;
         if let Err(e) = tensorboard::begin(

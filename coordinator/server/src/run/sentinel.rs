@@ -16,7 +16,7 @@ use std::path::Path;
 
 impl Actor {
     /// Feeds a committed step to the sentinel. `metrics` is its line of metrics.jsonl.
-    pub(super) fn follow(&mut self, step: u64, metrics: &Value) {
+    pub(super) fn update_sentinel(&mut self, step: u64, metrics: &Value) {
         let point = Point::from_metrics(metrics);
         let probes = probes(&self.evaluations, &self.inputs);
         self.guard.add(point, FieldShares::from_metrics(metrics), step, &probes, &self.inputs.config);
@@ -66,7 +66,7 @@ impl Actor {
 
     /// Checks a commit against the rollback planned for its step, and adds that rollback to the step's metrics, its
     /// only record.
-    pub(super) fn book_rollback(&self, request: &mut Committing) -> CommitOutcome {
+    pub(super) fn record_rollback(&self, request: &mut Committing) -> CommitOutcome {
         request.metrics.remove("rollback_to");
         let Some(to) = self.rollback_to(request.step) else { return CommitOutcome::Fresh };
         if self.state.digest(to) != Some(&request.weights_digest) {
@@ -80,10 +80,10 @@ impl Actor {
     }
 
     /// Halts the run if the sentinel has tripped, its action is to stop, and steps remain.
-    pub(super) async fn end_if_lost(&mut self) {
+    pub(super) async fn halt_if_sentinel_tripped(&mut self) {
         let config = &self.inputs.config;
         let committed = self.state.committed();
-        if self.on_trip() != OnTrip::Stop || committed >= self.state.terms().steps || self.ended() {
+        if self.on_trip() != OnTrip::Stop || committed >= self.state.terms().steps || self.has_ended() {
             return;
         }
         let drift = self.find_drift().and_then(|drift| drift.to_reason());
@@ -109,7 +109,7 @@ impl Actor {
         if let Some(drift) = self.find_drift() {
             return (drift.good_step > 0).then_some(drift.good_step);
         }
-        self.there().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
+        self.list_checkpoints_on_disk().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
     }
 
     /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings
@@ -119,7 +119,7 @@ impl Actor {
             return drift.good_step;
         }
         let target = self.guard.sentinel.last_good();
-        if target == 0 || self.there().any(|c| c.steps == target) {
+        if target == 0 || self.list_checkpoints_on_disk().any(|c| c.steps == target) {
             target
         } else {
             self.good_checkpoint().unwrap_or(0)
@@ -137,7 +137,8 @@ impl Actor {
             OnTrip::Stop => {
                 let sound = sentinel.sound();
                 steps.extend(self.good_checkpoint());
-                steps.extend(self.there().map(|c| c.steps).take_while(|steps| *steps > sound).last());
+                steps
+                    .extend(self.list_checkpoints_on_disk().map(|c| c.steps).take_while(|steps| *steps > sound).last());
             }
             OnTrip::Rollback => steps.extend(sentinel.candidates().iter().copied().chain([self.way_back()])),
         }

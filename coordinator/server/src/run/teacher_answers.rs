@@ -3,7 +3,7 @@
 
 use super::actor::Actor;
 use super::error::RunError;
-use super::leases::group_row;
+use super::leases::encode_group;
 use quorum_core::Task;
 use quorum_core::group::Group;
 use quorum_core::task::TaskKind;
@@ -17,7 +17,7 @@ pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
     let sample = group.completions.first().map(|c| c.sample).filter(|_| !group.rewards.is_empty());
     let rewards =
         sample.map_or_else(Vec::new, |rewarded| (0..group.vote.pool()).map(|i| f32::from(i == rewarded)).collect());
-    let mut row = group_row(group, "", "")?;
+    let mut row = encode_group(group, "", "")?;
     if let Write::Group { rewards: rewards_json, .. } = &mut row {
         *rewards_json = serde_json::to_string::<Vec<f32>>(&rewards)?;
     }
@@ -26,7 +26,7 @@ pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
 
 impl Actor {
     /// Applies a teacher, spelling, blind or anchor vote on a question, and returns the ledger write.
-    pub(super) fn side_vote_write(&mut self, task: Task, answer: TeacherAnswer) -> Result<Write, RunError> {
+    pub(super) fn add_side_vote(&mut self, task: Task, answer: TeacherAnswer) -> Result<Write, RunError> {
         let row = self.inputs.record(task)?.row;
         let json = serde_json::to_string(&answer)?;
         match (task.purpose, answer) {
@@ -44,7 +44,7 @@ impl Actor {
     }
 
     /// Indices of the step's prompts on which the teacher's agreement is below `objective.negative_below`.
-    pub(super) fn doubted(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
+    pub(super) fn list_doubted_slots(&self, step: u64, groups: &[v1::GroupMsg]) -> Vec<u32> {
         let below = self.inputs.config.objective.negative_below;
         let doubts = |row| self.inputs.teacher_answer(step, row).is_some_and(|answer| answer.vote.agreement < below);
         groups.iter().filter(|group| doubts(group.prompt)).map(|group| group.slot).collect()

@@ -31,7 +31,7 @@ impl Actor {
         }
         self.observed.expired(expired, &self.state);
         self.observed.look(now, &self.state, &self.inputs, &self.dir);
-        if let Some(reason) = self.dir.lost().filter(|_| !self.ended()) {
+        if let Some(reason) = self.dir.lost().filter(|_| !self.has_ended()) {
             self.fail(reason).await;
         }
         if self.preempt.overdue(self.epoch.now(), self.inputs.config.cluster.preempt_seconds) {
@@ -39,12 +39,12 @@ impl Actor {
         }
         self.stop_if_interrupted().await;
         if !self.state.group_formed() {
-            self.observed.repeat(now, None);
+            self.observed.report_replay(now, None);
         }
         self.check_disk_space().await;
         let waiting = self.waiting_for();
         self.observed.waiting(waiting);
-        if !self.ended()
+        if !self.has_ended()
             && let Some(reason) = self.state.late(now, &self.children.list())
         {
             let cause = self.last_failure.as_ref().map(|failure| format!("; before that, {failure}"));
@@ -57,19 +57,19 @@ impl Actor {
         let now = self.epoch.now();
         let for_members = self.state.waiting(now, &self.children.list()).filter(|_| self.observed.repeating.is_none());
         let waiting = self.pause.waiting(now).or(for_members);
-        waiting.filter(|_| !self.ended())
+        waiting.filter(|_| !self.has_ended())
     }
 
     /// Starts, ends or times out a pause caused by a full disk.
     pub(super) async fn check_disk_space(&mut self) {
-        if self.ended() {
+        if self.has_ended() {
             return;
         }
         self.forgive_stall();
         let now = self.epoch.now();
         let behind = self.observed.lines.catch_up(now, &self.dir);
         let state = &self.state;
-        let heard = self.pause.heard(|id| state.is_member(id));
+        let heard = self.pause.find_full_disk(|id| state.is_member(id));
         let weights = self.weights.full().filter(|_| !state.learners().is_empty());
         let full = self.ledger.full().or(heard).or(weights).or(behind);
         match self.pause.look(now, full) {

@@ -13,29 +13,29 @@ use quorum_scheduler::{InvalidGroupAction, ONE_BUILD, Refusal, Task, Unusable};
 use quorum_store::ledger::Write;
 
 /// A step's groups by prompt index, each decoded or with its read error.
-pub(super) type Stored = Vec<(u32, Result<v1::GroupMsg, Unreadable>)>;
+pub(super) type StoredGroups = Vec<(u32, Result<v1::GroupMsg, Unreadable>)>;
 
 impl Actor {
     /// Ends the lease of a submission that failed validation before it reached the state machine.
-    pub(super) async fn invalid(
+    pub(super) async fn reject_submission(
         &mut self,
         caller: &v1::Caller,
         lease: u64,
         fence: u64,
         reason: &str,
     ) -> Result<(), Refusal> {
-        self.known(caller)?;
+        self.check_caller(caller)?;
         let now = self.epoch.now();
         let id = &caller.caller_id;
-        let spoilt = self.state.reject(now, id, lease, fence, reason)?;
+        let action = self.state.reject(now, id, lease, fence, reason)?;
         counts::submission(SubmitOutcome::Invalid);
         if let Some(left_out) = self.observed.complaints.about(now, id) {
             tracing::warn!(worker = id, lease, reason, left_out, "invalid submission");
         }
-        if let Some(spoilt) = spoilt {
+        if let Some(action) = action {
             self.observed.lease_ended(lease, "invalid", None);
             self.wake();
-            self.judge(spoilt).await;
+            self.act_on_invalid_group(action).await;
         }
         Ok(())
     }
@@ -44,9 +44,9 @@ impl Actor {
     ///
     /// # Errors
     /// The step's groups cannot be loaded.
-    pub(super) async fn usable(&mut self, step: u64) -> Result<Option<Vec<v1::GroupMsg>>, RunError> {
-        let stored = self.stored(step).await?;
-        let unusable = self.unusable(step, &stored);
+    pub(super) async fn load_usable_groups(&mut self, step: u64) -> Result<Option<Vec<v1::GroupMsg>>, RunError> {
+        let stored = self.load_groups(step).await?;
+        let unusable = self.find_unusable_groups(step, &stored);
         if unusable.is_empty() {
             return Ok(Some(stored.into_iter().map(|(_, group)| group).collect::<Result<_, _>>()?));
         }
@@ -57,18 +57,19 @@ impl Actor {
 
     /// Finds a step's unusable groups, by prompt index. The open step is validated once, however often the learner
     /// requests it. A committed step has been trained on, so its groups only need to be readable.
-    fn unusable(&mut self, step: u64, stored: &Stored) -> Vec<(u32, Unusable)> {
+    fn find_unusable_groups(&mut self, step: u64, stored: &StoredGroups) -> Vec<(u32, Unusable)> {
         if self.inputs.supervised() {
             return Vec::new();
         }
-        let sound = self.sound == Some(step) || step < self.state.committed();
+        let is_validated = self.validated_step == Some(step) || step < self.state.committed();
         let wrong = |(prompt_index, group): &(u32, Result<v1::GroupMsg, Unreadable>)| {
             let task = Task { purpose: TaskKind::Train, step, slot: *prompt_index };
             let (worker, reason) = match group {
-                Ok(_) if sound => return None,
-                Ok(group) => {
-                    (group.worker.as_str(), check::stored(&self.inputs, task, group.clone()).err()?.to_string())
-                }
+                Ok(_) if is_validated => return None,
+                Ok(group) => (
+                    group.worker.as_str(),
+                    check::validate_stored(&self.inputs, task, group.clone()).err()?.to_string(),
+                ),
                 Err(unreadable) => ("", unreadable.to_string()),
             };
             // Older ledgers stored these texts unsanitised.
@@ -76,7 +77,7 @@ impl Actor {
             Some((*prompt_index, Unusable { worker: plain(worker), reason: plain(&reason) }))
         };
         let found: Vec<_> = stored.iter().filter_map(wrong).collect();
-        self.sound = found.is_empty().then_some(step);
+        self.validated_step = found.is_empty().then_some(step);
         found
     }
 
@@ -100,8 +101,8 @@ impl Actor {
             }
             Ok(()) => {}
         }
-        self.sound = None;
-        let Some(spoilt) = self.state.reopen(self.epoch.now(), step, &groups) else {
+        self.validated_step = None;
+        let Some(action) = self.state.reopen(self.epoch.now(), step, &groups) else {
             let dir = quorum_core::shell::path(self.dir.path());
             self.fail(format!("{message}; it is sampled again with quorum resume {dir}")).await;
             return Ok(());
@@ -112,13 +113,13 @@ impl Actor {
             tracing::info!(step = step + 1, slot = prompt_index, worker, reason, "unusable group dropped");
         }
         self.observed.note(format!("{message}; sampling it again"));
-        self.judge(spoilt).await;
+        self.act_on_invalid_group(action).await;
         Ok(())
     }
 
     /// Reports a worker that is barred from further prompts, or fails the run if a retry cannot be expected to help.
-    async fn judge(&mut self, spoilt: InvalidGroupAction) {
-        match spoilt {
+    async fn act_on_invalid_group(&mut self, action: InvalidGroupAction) {
+        match action {
             InvalidGroupAction::Again => {}
             InvalidGroupAction::Barred(message) => self.observed.note(message),
             InvalidGroupAction::Hopeless(reason) => {

@@ -6,7 +6,7 @@ use quorum_cluster::member::unpack_metrics;
 use quorum_core::metric::{self, Declared, Kind};
 use std::collections::{BTreeMap, HashMap};
 
-/// Only the coordinator speaks for the metrics with this prefix.
+/// Only the coordinator may report the metrics with this prefix.
 const OWN_PREFIX: &str = "quorum_coordinator_";
 const HISTOGRAM_SUFFIXES: [&str; 3] = ["_bucket", "_sum", "_count"];
 

@@ -1,4 +1,16 @@
 //! Authentication, authorisation and rate limiting. Decided from a call's headers, before its message is read.
+//!
+//! - Each caller may make `cluster.calls_per_second` calls. Messages are limited to 1 MiB, or
+//!   `cluster.max_message_bytes` for groups and weights.
+//! - Connections are capped, and close after 10 seconds without a valid request or 75 seconds of silence.
+//! - The tokens, lengths, log-probs and vote of every group are validated, and the coordinator computes rewards itself.
+//!   A worker that keeps sending invalid groups gets no more work until it restarts.
+//! - A process id (`--id`, up to 128 letters, digits and `._-:@`) is bound to the certificate it joined with, and text
+//!   from callers is escaped in logs.
+//!
+//! A certificate with the role `member` has all client roles. Without client certificates (`cluster.tls_client_ca`),
+//! the token allows everything. CRLs and OCSP are not consulted, and the key exchange is not post-quantum. The line for
+//! Prometheus pins the coordinator's public key, which curl checks even with `--insecure`.
 
 use super::error::ServeError;
 use super::methods::{Method, may_call};

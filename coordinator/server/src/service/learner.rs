@@ -1,4 +1,5 @@
-//! The Learner service: serves batches, and receives weights and commits.
+//! The Learner service, which streams each step's batch to the learner, and receives its new weights and its commit.
+//! This module only moves and checks bytes. The run's actor makes the decisions.
 
 use super::poll::Wait;
 use super::{Shared, entry};
@@ -16,7 +17,7 @@ use std::time::Duration;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Timeout between two messages of an upload.
+/// An upload fails if it sends nothing for this long.
 const UPLOAD_PAUSE: Duration = Duration::from_secs(30);
 const NO_CHUNK: &str = "a message of the upload has no chunk";
 
@@ -24,7 +25,7 @@ const NO_CHUNK: &str = "a message of the upload has no chunk";
 pub(super) struct LearnerService(pub(super) Shared);
 
 impl LearnerService {
-    /// The messages in which a batch is streamed: its head, then one for each item.
+    /// Splits a batch into the messages of its stream: first its head, and then one message for each group.
     fn split_into_parts(&self, step: u64, batch: Batch) -> Result<Vec<v1::BatchPart>, Status> {
         let items = self.list_items(step, batch.groups).map_err(|error| Status::internal(error.to_string()))?;
         let head = encode_head(batch.head, step, items.len() as u32);
@@ -33,7 +34,7 @@ impl LearnerService {
         Ok(parts)
     }
 
-    /// A step's groups with their prompts, and its replayed rows.
+    /// Pairs each of a step's groups with its prompt, and adds the general questions of `[replay]` if the run has any.
     fn list_items(&self, step: u64, groups: Vec<v1::GroupMsg>) -> Result<Vec<v1::BatchItem>, NoSuchTask> {
         let inputs = &self.0.material;
         let mut items = Vec::new();
@@ -92,7 +93,7 @@ impl LearnerService {
         }
     }
 
-    /// The outcome that the upload starting with this chunk would have.
+    /// Asks the actor whether it would accept the upload that begins with this chunk.
     async fn judge_upload(
         &self,
         caller: v1::Caller,
@@ -149,7 +150,7 @@ impl LearnerService {
     }
 }
 
-/// The next message of an upload, or `None` at its end.
+/// Waits for the next message of an upload. Returns `None` at its end.
 async fn receive_message(stream: &mut Streaming<v1::PublishChunk>) -> Result<Option<v1::PublishChunk>, Status> {
     match tokio::time::timeout(UPLOAD_PAUSE, stream.message()).await {
         Ok(message) => message,

@@ -1,18 +1,18 @@
-//! The Rollout service: grants leases and receives groups.
-//! Groups are validated here, concurrently; the actor only admits and records them.
+//! The Rollout service, through which workers lease prompts and submit groups of responses.
+//!
+//! Submitted groups are validated and rewarded here, in a task for each call, so that many calls are handled at once.
+//! The run's actor then only decides whether to accept the group, and stores it.
 
 use super::names::Names;
 use super::poll::Wait;
 use super::{Shared, entry};
-use crate::run::{Delivery, RunEnd, reply_of, rewarded_group_row, status_of};
+use crate::run::{Delivery, RunEnd, encode_rewarded_group, make_reply, status_of};
 use futures::future::join_all;
 use quorum_core::{Group, TaskKind};
 use quorum_labels::check::{self, Checked};
-use quorum_labels::evaluate::Graded;
 use quorum_labels::pool;
 use quorum_labels::reward_program::RewardDetails;
 use quorum_labels::sample_only::SampleOnly;
-use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_proto::SUBMISSIONS;
 use quorum_proto::v1::rollout_server::Rollout;
 use quorum_proto::v1::{self, SubmitOutcome};
@@ -24,24 +24,23 @@ use tonic::{Request, Response, Status};
 pub(super) struct RolloutService {
     pub shared: Shared,
     pub names: Names,
+    /// These warnings are shown only once in a run.
     pub blocked_warning: Arc<Once>,
     pub lowered_warning: Arc<Once>,
 }
 
-/// Why a submission is rejected.
-enum Unfit {
+/// Why a submission cannot be recorded.
+enum SubmissionError {
     /// The group does not match its lease.
-    Group(String),
-    /// The user's answer extraction or reward program failed on the group.
-    Program(String),
-    /// A call to the run actor failed.
-    Call(Status),
+    InvalidGroup(String),
+    /// The user's answer extractor or reward program failed on the group.
+    UserProgram(String),
+    /// A call to the run's actor failed.
+    Actor(Status),
 }
 
-impl Unfit {
-    fn group(why: impl ToString) -> Self {
-        Self::Group(why.to_string())
-    }
+fn invalid_group(reason: impl ToString) -> SubmissionError {
+    SubmissionError::InvalidGroup(reason.to_string())
 }
 
 const LOWERED: &str = "warning: rewards of rollout.reward_command were lowered, because a response without an answer \
@@ -49,14 +48,16 @@ const LOWERED: &str = "warning: rewards of rollout.reward_command were lowered, 
                        step. To keep them, extract answers with vote.extract_command, or use --reward FILE.py:FUNCTION";
 
 /// Maximum length of the image features; no decoder has a larger hidden size.
-const MOST_FEATURES: usize = 1 << 15;
+const MAX_FEATURES: usize = 1 << 15;
 
 impl RolloutService {
-    fn grant(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
+    /// Adds to a lease everything that the worker needs to answer it: the prompt, the samples and their settings.
+    fn encode_lease(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
         let inputs = &self.shared.material;
         let Task { purpose: kind, step, slot: prompt_index } = grant.task;
         let prompt = inputs.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
         let scored = inputs.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
+        // A question whose choices are scored has no sampled responses.
         let samples = match scored {
             Some(_) => vec![(0, 0)],
             None => inputs.list_samples(grant.task).map_err(|e| Status::internal(e.to_string()))?,
@@ -81,76 +82,80 @@ impl RolloutService {
         })
     }
 
+    /// Whether the worker should also return the images' features, by which similar images are found.
     fn wants_features(&self, kind: TaskKind) -> bool {
         let inputs = &self.shared.material;
         kind == TaskKind::Teach && inputs.config.pool.neighbours > 0
             || kind == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::votes)
     }
 
-    /// Validates a sampled group and computes its rewards.
-    async fn sampled(
+    /// Validates and rewards one submission, passes it to the actor, and returns the reply for the worker.
+    async fn handle_submission(&self, mut submission: v1::SubmitRequest) -> Result<v1::SubmitReply, Status> {
+        let run = &self.shared.run;
+        let caller = entry::caller(submission.caller.take());
+        let lease = submission.lease_id;
+        let fence = submission.fence;
+        let Some(task) = run.task_of(&caller, lease).await? else {
+            return Ok(make_reply(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
+        };
+
+        let delivery = if submission.failure.is_empty() {
+            self.prepare_delivery(&caller, task, submission).await
+        } else {
+            Ok(Delivery::Failure(entry::reason(&submission.failure)))
+        };
+        match delivery {
+            Ok(delivery) => run.submit(caller, lease, fence, delivery).await,
+            Err(SubmissionError::InvalidGroup(reason)) => {
+                let reason = entry::reason(&reason);
+                run.invalid(caller, lease, fence, reason.clone()).await?;
+                Ok(make_reply(SubmitOutcome::Invalid, reason))
+            }
+            Err(SubmissionError::UserProgram(reason)) => {
+                // The worker is not at fault. Its prompt is sampled again when the run is resumed.
+                run.stop(RunEnd::Failed(reason.clone())).await;
+                Err(status_of(Refusal::Failed(reason)))
+            }
+            Err(SubmissionError::Actor(status)) => Err(status),
+        }
+    }
+
+    /// Does all of the work on a submitted group that does not need the actor: it validates and rewards the group, and
+    /// encodes it for the ledger.
+    async fn prepare_delivery(
         &self,
         caller: &v1::Caller,
         task: Task,
-        lease: u64,
-        mut group: Group,
-    ) -> Result<(Checked, RewardDetails), Unfit> {
+        submission: v1::SubmitRequest,
+    ) -> Result<Delivery, SubmissionError> {
         let inputs = &self.shared.material;
-        // The state machine checks the version: a stale group is not a malformed one.
-        let mut answers = check::read(inputs, task, group.version, &group).map_err(Unfit::group)?;
-        let question = inputs.record(task).map(|r| r.question.as_str()).unwrap_or_default();
-        let reward_program = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
-        // A user program may outlast the lease, so hold it. The program is not run on a group that is no longer needed.
-        let asks = (self.shared.reader.is_some() || reward_program.is_some())
-            && self.shared.run.hold(caller, lease).await.map_err(Unfit::Call)?;
-        if let Some(reader) = self.shared.reader.as_ref().filter(|_| asks) {
-            let extracted =
-                reader.answers(task, group.prompt, question, &group.completions).await.map_err(Unfit::Program)?;
-            (group, answers) = check::voted(inputs, task, group, extracted);
-        }
-        let mut checked = check::settle(inputs, task, group, answers).map_err(Unfit::group)?;
-        let mut details = RewardDetails::default();
-        if let (Checked::Train(group), Some(reward_program)) = (&mut checked, reward_program.filter(|_| asks)) {
-            details = reward_program.reward(inputs, group).await.map_err(Unfit::Program)?;
-        }
-        if details.lowered > 0 {
-            self.lowered_warning.call_once(|| quorum_cluster::logging::notify(LOWERED));
-        }
-        Ok((checked, details))
-    }
-
-    /// Converts a submission's sampled or scored group into the form that is recorded.
-    async fn answer(&self, caller: &v1::Caller, task: Task, submission: v1::SubmitRequest) -> Result<Delivery, Unfit> {
-        let inputs = &self.shared.material;
-        let mut message =
-            submission.group.ok_or_else(|| Unfit::group("neither a group nor a failure was submitted"))?;
+        let Some(mut message) = submission.group else {
+            return Err(invalid_group("neither a group nor a failure was submitted"));
+        };
         if let Some(warning) = inputs.describe_blocked_tokens(&message.blocked_tokens) {
             self.blocked_warning.call_once(|| quorum_cluster::logging::notify(&format!("warning: {warning}")));
         }
         let scores = std::mem::take(&mut message.scores);
         let features = std::mem::take(&mut message.features);
-        let group = Group::try_from(message).map_err(Unfit::group)?;
+        let group = Group::try_from(message).map_err(invalid_group)?;
         let version = group.version;
-        let (mut checked, details) = match inputs.candidates(task).map_err(Unfit::group)? {
+
+        let (mut checked, details) = match inputs.candidates(task).map_err(invalid_group)? {
             Some(candidates) => {
-                let checked = check::scored(inputs, task, &candidates, group, &scores).map_err(Unfit::group)?;
+                let checked = check::read_scores(inputs, task, &candidates, group, &scores).map_err(invalid_group)?;
                 (checked, RewardDetails::default())
             }
-            None => self.sampled(caller, task, submission.lease_id, group).await?,
+            None => self.validate_and_reward(caller, task, submission.lease_id, group).await?,
         };
-        if let Checked::Taught(TeacherAnswer { features: stored, .. }, _)
-        | Checked::Eval(Graded { features: stored, .. }) = &mut checked
-            && self.wants_features(task.purpose)
-            && !features.is_empty()
-        {
-            let usable = pool::encoded(&features).filter(|_| features.len() <= MOST_FEATURES);
-            *stored = Some(usable.ok_or_else(|| Unfit::group("its image features are too many, or not finite"))?);
+        if self.wants_features(task.purpose) && !features.is_empty() {
+            attach_features(&mut checked, &features)?;
         }
+
         let row = match &checked {
             Checked::Train(group) => {
-                let set = self.shared.run.instruction_set(&caller.caller_id);
-                let row = rewarded_group_row(group, &caller.caller_id, &set, &details).map_err(Unfit::group)?;
-                Some(Box::new(row))
+                let instruction_set = self.shared.run.instruction_set(&caller.caller_id);
+                let row = encode_rewarded_group(group, &caller.caller_id, &instruction_set, &details);
+                Some(Box::new(row.map_err(invalid_group)?))
             }
             Checked::Eval(_) | Checked::Taught(..) => None,
         };
@@ -159,52 +164,81 @@ impl RolloutService {
         Ok(Delivery::Group { checked: Box::new(checked), row, version, generate_seconds })
     }
 
-    /// Processes one submission.
-    async fn take(&self, mut r: v1::SubmitRequest) -> Result<v1::SubmitReply, Status> {
-        let caller = entry::caller(r.caller.take());
-        let lease = r.lease_id;
-        let fence = r.fence;
-        let Some(task) = self.shared.run.task_of(&caller, lease).await? else {
-            return Ok(reply_of(SubmitOutcome::StaleFence, format!("lease {lease} is not known (any more)")));
-        };
-        let answer = match r.failure.is_empty() {
-            false => Ok(Delivery::Failure(entry::reason(&r.failure))),
-            true => self.answer(&caller, task, r).await,
-        };
-        let answered = match answer {
-            Ok(answer) => self.shared.run.submit(caller, lease, fence, answer).await?,
-            Err(Unfit::Program(reason)) => {
-                // The worker is not at fault. Its group is resampled when the run is resumed.
-                self.shared.run.stop(RunEnd::Failed(reason.clone())).await;
-                return Err(status_of(Refusal::Failed(reason)));
+    /// Validates a sampled group, counts its vote and computes its rewards. The user may have given a program that
+    /// extracts the answers, and one that computes the rewards.
+    async fn validate_and_reward(
+        &self,
+        caller: &v1::Caller,
+        task: Task,
+        lease: u64,
+        mut group: Group,
+    ) -> Result<(Checked, RewardDetails), SubmissionError> {
+        let inputs = &self.shared.material;
+        // The group's own version is passed as the expected one. A group of another version is stale rather than
+        // invalid, which the scheduler finds out later.
+        let mut answers = check::validate(inputs, task, group.version, &group).map_err(invalid_group)?;
+
+        let mut extractor = self.shared.reader.as_ref();
+        let mut reward_program = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
+        if extractor.is_some() || reward_program.is_some() {
+            // A program may take longer than the lease has left, so the lease is kept from expiring.
+            let is_still_needed = self.shared.run.hold(caller, lease).await.map_err(SubmissionError::Actor)?;
+            if !is_still_needed {
+                extractor = None;
+                reward_program = None;
             }
-            Err(Unfit::Call(status)) => return Err(status),
-            Err(Unfit::Group(reason)) => {
-                let reason = entry::reason(&reason);
-                self.shared.run.invalid(caller, lease, fence, reason.clone()).await?;
-                reply_of(SubmitOutcome::Invalid, reason)
-            }
-        };
-        Ok(answered)
+        }
+
+        if let Some(extractor) = extractor {
+            let question = inputs.record(task).map(|record| record.question.as_str()).unwrap_or_default();
+            let extracted = extractor.answers(task, group.prompt, question, &group.completions).await;
+            let extracted = extracted.map_err(SubmissionError::UserProgram)?;
+            (group, answers) = check::vote_again(inputs, task, group, extracted);
+        }
+        let mut checked = check::reward_or_grade(inputs, task, group, answers).map_err(invalid_group)?;
+
+        let mut details = RewardDetails::default();
+        if let Some(reward_program) = reward_program
+            && let Checked::Train(group) = &mut checked
+        {
+            details = reward_program.reward(inputs, group).await.map_err(SubmissionError::UserProgram)?;
+        }
+        if details.lowered > 0 {
+            self.lowered_warning.call_once(|| quorum_cluster::logging::notify(LOWERED));
+        }
+        Ok((checked, details))
     }
+}
+
+/// Stores the images' features with a teacher's answer or an evaluation's result.
+fn attach_features(checked: &mut Checked, features: &[f32]) -> Result<(), SubmissionError> {
+    let stored = match checked {
+        Checked::Taught(answer, _) => &mut answer.features,
+        Checked::Eval(graded) => &mut graded.features,
+        Checked::Train(_) => return Ok(()),
+    };
+    let encoded = pool::encoded(features).filter(|_| features.len() <= MAX_FEATURES);
+    *stored = Some(encoded.ok_or_else(|| invalid_group("its image features are too many, or not finite"))?);
+    Ok(())
 }
 
 #[tonic::async_trait]
 impl Rollout for RolloutService {
     async fn lease(&self, request: Request<v1::LeaseRequest>) -> Result<Response<v1::LeaseReply>, Status> {
         self.names.check(&request, &request.get_ref().caller)?;
-        let r = request.into_inner();
-        let caller = entry::caller(r.caller);
-        let capacity = r.capacity;
-        let top_up = r.top_up.map(|version| TopUp { version, partial: r.partial });
-        let mut wait = Wait::new(&self.shared.run, r.wait_seconds);
+        let request = request.into_inner();
+        let caller = entry::caller(request.caller);
+        let top_up = request.top_up.map(|version| TopUp { version, partial: request.partial });
+        let mut wait = Wait::new(&self.shared.run, request.wait_seconds);
         let run = &self.shared.run;
         let colocated = self.shared.material.config.cluster.colocate;
+        // Ask the actor again after each change in the run, until there is something to reply or the time is up.
         loop {
-            let sleep = colocated && run.must_sleep(caller.clone(), r.asleep).await?;
-            let (grants, run_complete) = run.lease(caller.clone(), if sleep { 0 } else { capacity }, top_up).await?;
+            let sleep = colocated && run.must_sleep(caller.clone(), request.asleep).await?;
+            let capacity = if sleep { 0 } else { request.capacity };
+            let (grants, run_complete) = run.lease(caller.clone(), capacity, top_up).await?;
             if sleep || run_complete || !grants.is_empty() || !wait.again().await? {
-                let leases = grants.into_iter().map(|g| self.grant(g)).collect::<Result<_, _>>()?;
+                let leases = grants.into_iter().map(|g| self.encode_lease(g)).collect::<Result<_, _>>()?;
                 return Ok(Response::new(v1::LeaseReply { leases, run_complete, sleep }));
             }
         }
@@ -214,7 +248,7 @@ impl Rollout for RolloutService {
         self.names.check(&request, &request.get_ref().caller)?;
         let service = self.clone();
         let request = request.into_inner();
-        to_its_end(async move { service.take(request).await }).await
+        run_uncancellable(async move { service.handle_submission(request).await }).await
     }
 
     async fn submit_batch(
@@ -225,23 +259,24 @@ impl Rollout for RolloutService {
         let service = self.clone();
         let submissions = request.into_inner().submissions;
         if submissions.len() > SUBMISSIONS {
-            let many = submissions.len();
+            let count = submissions.len();
             return Err(Status::invalid_argument(format!(
-                "{many} submissions in one call; send {SUBMISSIONS} at most"
+                "{count} submissions in one call; send {SUBMISSIONS} at most"
             )));
         }
-        to_its_end(async move {
-            let replies = join_all(submissions.into_iter().map(|submission| service.take(submission))).await;
+        run_uncancellable(async move {
+            let replies =
+                join_all(submissions.into_iter().map(|submission| service.handle_submission(submission))).await;
             Ok(v1::SubmitBatchReply { replies: replies.into_iter().collect::<Result<_, _>>()? })
         })
         .await
     }
 }
 
-/// Runs `taking` in its own task, so that a received group is not lost if the caller cancels.
-async fn to_its_end<T: Send + 'static>(
-    taking: impl Future<Output = Result<T, Status>> + Send + 'static,
+/// Runs `work` in a task of its own, so that a received group is not lost if the worker cancels its call.
+async fn run_uncancellable<T: Send + 'static>(
+    work: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<Response<T>, Status> {
-    let taken = tokio::spawn(taking).await;
-    taken.map_err(|e| Status::internal(format!("a submission ended abnormally: {e}")))?.map(Response::new)
+    let result = tokio::spawn(work).await;
+    result.map_err(|e| Status::internal(format!("a submission ended abnormally: {e}")))?.map(Response::new)
 }

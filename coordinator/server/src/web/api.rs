@@ -1,4 +1,47 @@
-//! The JSON API under `/api/v1`. Read-only; docs/run-directory.md describes it for users.
+//! The JSON API under `/api/v1`. It is read-only.
+//!
+//! Errors have the form `{"error": "…"}` with status 400, 404, 405 or 503 (busy; try again). Access errors are plain
+//! text with status 401 or 403.
+//!
+//! # Routes
+//!
+//! - `/run`: `run_id`, `run_dir`, `model`, `method`, `live`, `steps`, `committed`, `outcome`, `verdict`, `halted`,
+//!   `evaluations`, `drift_checks`, `drift_advice`, `status`, `extended_from`, `note`, `config_toml`, `config_digest`
+//!   and `weights_sha256`.
+//! - `/runs`: The runs being compared. Further runs have the same routes under `/runs/1`, `/runs/2` and so on.
+//! - `/steps?from=N&keys=a,b`: `from`, `count` and `columns`, named as in `metrics.jsonl` and `timing.jsonl`, to six
+//!   significant digits.
+//! - `/steps.csv`: All metrics at full precision.
+//! - `/groups`: `groups` without their texts, `matching`, `searched`, the step range `from` and `to`, and `whole`
+//!   (whether no older step was left out).
+//! - `/groups/STEP/SLOT`: One group's `question`, `id`, `label`, `images`, `responses` and other `visits` to the
+//!   question. Pruned texts are null.
+//! - `/evaluations/STEP`: The greedy responses of one evaluation, with their questions and labels.
+//! - `/prompts/ROW`: All groups for one question, oldest first.
+//! - `/voters?offset=N`: Null without voters. Otherwise their names as `voters`, and for each of the `questions` its
+//!   `weighing`, `notes` on suspect voters and any `warning`. `differing` counts the rows on which they differ, and
+//!   `rows` has 12 of them.
+//! - `/images/HASH`: The original image.
+//! - `/events`: Server-sent `run` events, at most one per second, for up to 64 listeners.
+//!
+//! An `outcome` has a `level` (`improved`, `worse`, `cannot_tell` or `not_measured`), a `line` with all figures, and
+//! `finding`, `evidence` and `next` for people. After a check for forgetting, it also has the line `other_questions`.
+//! It has `nothing_learned: true` if no step had a group to train on. A `verdict` has `level`, `line` and `reasons`.
+//! Each reason has `rule`, `level`, `text` and the configuration `keys` to change.
+//!
+//! A group's `teacher` has the pseudo-label as `answer`, and its evidence: a `reason`, the `scores`, the answers of the
+//! `voters`, `neighbours` (`row`, `similarity`, `answer`, `image`) and `candidates` (`answer`, `own`, `share`,
+//! `corrected`, `confidence`).
+//!
+//! # Parameters of `/groups`
+//!
+//! - `step`: One step. The default is the newest 16, or all steps with `text`.
+//! - `outcome`: `used`, `zero_variance`, `tie`, `no_majority`, `below_threshold` or `above_band`.
+//! - `missing=true`: At least one response has no answer.
+//! - `max_agreement`: An upper bound from 0 to 1.
+//! - `text`: Part of a question or answer, an id, or `row N`. The search stops after 100,000 groups or two seconds.
+//! - `order`: `newest` (default), `agreement` (lowest first) or `change` (largest shift in votes first).
+//! - `limit`: 1 to 500 (default 100).
 
 use super::groups::{self, Filter};
 use super::source::{ApiError, LISTENERS, Source};
@@ -167,7 +210,10 @@ pub(super) async fn events(
 
 /// The handler for unknown paths.
 pub(super) async fn unknown(OriginalUri(uri): OriginalUri) -> ApiError {
-    ApiError::NotFound(format!("there is nothing at {}; docs/run-directory.md lists what there is", uri.path()))
+    ApiError::NotFound(format!(
+        "there is nothing at {}; docs/reference/run-directory.md lists the main routes",
+        uri.path()
+    ))
 }
 
 /// The handler for every method but GET.

@@ -20,7 +20,7 @@ const SEARCHED: usize = 100_000;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Default and maximum number of groups in a response.
 const LIMIT: usize = 100;
-const MOST: usize = 500;
+const MAX_GROUPS: usize = 500;
 /// Maximum characters of a question in a list.
 const EXCERPT: usize = 160;
 
@@ -72,8 +72,8 @@ impl Filter {
             (Some(most), _) if !(0.0..=1.0).contains(&most) => {
                 bad(format!("max_agreement = {most}: a share from 0 to 1 is wanted, e.g. 0.5"))
             }
-            (_, Some(limit)) if !(1..=MOST).contains(&limit) => {
-                bad(format!("limit = {limit}: from 1 to {MOST} groups can be asked for"))
+            (_, Some(limit)) if !(1..=MAX_GROUPS).contains(&limit) => {
+                bad(format!("limit = {limit}: from 1 to {MAX_GROUPS} groups can be asked for"))
             }
             _ => Ok(()),
         }
@@ -96,7 +96,7 @@ pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
         (None, None) => (open.saturating_sub(STEPS), open),
     };
     let needle = filter.text.as_deref().map(Needle::new);
-    let limit = filter.limit.unwrap_or(LIMIT).min(MOST);
+    let limit = filter.limit.unwrap_or(LIMIT).min(MAX_GROUPS);
     let began = Instant::now();
     let mut from = until;
     let mut searched = 0;

@@ -5,12 +5,12 @@ use quorum_labels::evaluate::Graded;
 use serde_json::{Value, json};
 
 /// Responses in one reply.
-const MOST_RESPONSES: usize = 200;
+const MAX_RESPONSES: usize = 200;
 
 /// The first responses of the evaluation after `step` steps, in the order of the questions.
 pub(super) fn list_responses(source: &Source, step: u64) -> Result<Value, ApiError> {
     let mut responses = Vec::new();
-    for (row, outcome) in source.ledger.evaluated_texts(step, MOST_RESPONSES)? {
+    for (row, outcome) in source.ledger.evaluated_texts(step, MAX_RESPONSES)? {
         let Ok(Graded { texts: Some(texts), set, answers, correct, .. }) = serde_json::from_str(&outcome) else {
             continue;
         };

@@ -244,7 +244,7 @@ impl BroadcastState {
             members,
             late,
             failed,
-            "a weight broadcast failed: the stream of chunks serves"
+            "a weight broadcast failed, so workers download this version"
         );
         result
     }

@@ -52,13 +52,13 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_that_does_not_pay_is_not_offered() {
+    fn a_difference_that_saves_too_little_is_not_offered() {
         let params: Vec<f32> = (0..10_000).map(|i| (i as f32).sin()).collect();
         let near: Vec<f32> = params.iter().map(|v| v * 1.0001).collect();
         let noise: Vec<f32> = (0..10_000u32).map(|i| f32::from_bits(i.wrapping_mul(2_654_435_761))).collect();
         let a = published(1, &params);
         let b = published(2, &near);
-        let delta = Delta::make(&a, &b, Precision::F32).expect("small steps pay");
+        let delta = Delta::make(&a, &b, Precision::F32).expect("small steps compress well");
         assert_eq!((delta.base_version, &delta.base_digest, delta.published.version), (1, &a.digest, 2));
         assert!(delta.published.body.size() * 10 < b.body.size() * 9);
         assert!(Delta::make(&a, &published(2, &noise), Precision::F32).is_none());

@@ -3,8 +3,8 @@
 
 mod bare_data;
 mod bare_overrides;
-mod slips;
 mod table;
+mod typos;
 
 pub use bare_data::BareData;
 
@@ -13,7 +13,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser};
 use std::ffi::OsString;
 use std::path::Path;
-use table::{GROUPS, MAIN_EXAMPLES, TASKS, Usage, is_common, split_names};
+use table::{GROUPS, JOBS, Usage, is_common, split_names};
 
 /// Ends the short top-level help.
 const MORE_HELP: &str = "\
@@ -52,7 +52,7 @@ fn format_example(example: &str) -> String {
 
 /// Parses the command line like [`Parser::parse`].
 pub fn parse_or_exit<Cli: Parser>() -> Cli {
-    Cli::try_parse_from(read_command_line()).unwrap_or_else(|error| slips::explain_slip(error).exit())
+    Cli::try_parse_from(read_command_line()).unwrap_or_else(|error| typos::explain_usage_error(error).exit())
 }
 
 /// This process's arguments, with a flag before each bare `KEY=VALUE`.
@@ -65,30 +65,33 @@ pub(super) fn read_command_line() -> Vec<OsString> {
 }
 
 /// Gives the top-level help several headings of commands, which clap lacks.
-pub(super) trait ByTask {
-    fn by_task(self) -> Self;
+pub(super) trait ByJob {
+    fn by_job(self) -> Self;
 }
 
-impl ByTask for Command {
-    fn by_task(self) -> Self {
+impl ByJob for Command {
+    fn by_job(self) -> Self {
         let heading = *self.get_styles().get_header();
         let literal = *self.get_styles().get_literal();
-        let mut sections = Vec::new();
-        for (index, (task, commands)) in TASKS.into_iter().enumerate() {
-            let mut section = format!("{heading}{task}:{heading:#}\n");
-            for command in commands.split(' ').filter_map(|name| self.find_subcommand(name)) {
+        let mut short_help = String::new();
+        let mut long_help = String::new();
+        for job in JOBS {
+            let mut section = format!("{heading}{}:{heading:#}\n", job.heading);
+            for command in job.commands.split(' ').filter_map(|name| self.find_subcommand(name)) {
                 let about = command.get_about().map(ToString::to_string).unwrap_or_default();
                 section += &format!("  {literal}{:<12}{literal:#} {about}\n", command.get_name());
             }
-            if let Some(example) = MAIN_EXAMPLES.get(index) {
-                section += &format!("\n{}\n", format_example(example));
+            section += "\n";
+            if let Some(example) = job.example {
+                section += &format!("{}\n\n", format_example(example));
+                short_help += &section;
             }
-            sections.push(section + "\n");
+            long_help += &section;
         }
 
         self.help_template("{about}\n\n{usage-heading} quorum COMMAND [OPTIONS]{after-help}")
-            .after_help(sections[..MAIN_EXAMPLES.len()].concat() + MORE_HELP)
-            .after_long_help(sections.concat() + OVERVIEW)
+            .after_help(short_help + MORE_HELP)
+            .after_long_help(long_help + OVERVIEW)
     }
 }
 

@@ -13,21 +13,29 @@ const MONITORING: &str = "progress report-to trace otlp exec-on-step";
 /// Used by every sub-command.
 const ALWAYS: &str = "log";
 
-/// The headings of the top-level help, with their commands. The first is the main path, in order.
-pub const TASKS: [(&str, &str); 7] = [
-    ("From a folder of images to a model", "plan train resume compare export"),
-    ("Label images without training", "label review"),
-    ("Get and measure answers", "ask answer eval"),
-    ("Look at a run", "status view report ledger"),
-    ("Before a run", "samples data config probe doctor"),
-    ("Manage runs and clusters", "extend rewind import certs completions"),
-    ("Research commands", "table synthesize peers chaos grade vote"),
+/// A heading of the top-level help. Its commands share a folder in `commands/`.
+pub struct Job {
+    pub heading: &'static str,
+    pub commands: &'static str,
+    /// The short help shows only the jobs that have an example.
+    pub example: Option<&'static str>,
+}
+
+pub const JOBS: [Job; 7] = [
+    Job {
+        heading: "Train a model",
+        commands: "probe plan train resume extend rewind export",
+        example: Some(TRAIN_EXAMPLE),
+    },
+    Job { heading: "Watch a run", commands: "status view report ledger", example: None },
+    Job { heading: "Measure a model", commands: "eval compare answer ask", example: None },
+    Job { heading: "Set up GPUs and clusters", commands: "doctor certs chaos", example: None },
+    Job { heading: "Label images and documents", commands: "label review", example: Some(LABEL_EXAMPLE) },
+    Job { heading: "Prepare data and settings", commands: "samples data config import completions", example: None },
+    Job { heading: "Run experiments", commands: "table synthesize peers grade vote", example: None },
 ];
-/// The examples of the first tasks, which are all that the short help shows.
-pub const MAIN_EXAMPLES: [&str; 2] = [TRAIN_EXAMPLE, LABEL_EXAMPLE];
-const TRAIN_EXAMPLE: &str = "train photos --model HuggingFaceTB/SmolVLM-256M-Instruct \
-    --question 'Which fruit is this?' --choices choices.txt --voter google/siglip2-base-patch16-224 \
-    --recipe ensemble_replay --out runs/mine";
+const TRAIN_EXAMPLE: &str = "train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --recipe mm_upt_lora \
+                             --short-answers --int8 --set data.tiles=false";
 const LABEL_EXAMPLE: &str =
     "label photos --voter google/siglip2-base-patch16-224 --choices apple,pear,plum --to labels.csv";
 
@@ -133,8 +141,7 @@ const COMMANDS: &[Usage] = &[
             "out continue",
         ],
         unlisted: &["resume run-dir"],
-        example: "train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --recipe mm_upt_lora \
-                  --short-answers --int8 --set data.tiles=false",
+        example: TRAIN_EXAMPLE,
     },
     Usage {
         path: "resume",

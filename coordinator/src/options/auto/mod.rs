@@ -1,5 +1,18 @@
 //! `--device auto`: fills in the flags for devices and servers from this machine's GPUs.
 //! `quorum_preflight::plan::auto` chooses a training run's settings.
+//!
+//! It takes all cards within `CUDA_VISIBLE_DEVICES` that are like the largest, with the numbers that `nvidia-smi`
+//! shows. A card of which other processes hold more than 3 GiB is left alone, unless the user names it as
+//! `--device cuda:N`. A MIG instance trains by itself. A GPU that shares the RAM, as in a DGX Spark, needs servers of
+//! the user's own. Child processes see the chosen cards by UUID, with the servers' first and the ranks' last.
+//!
+//! A worker gets the model from the coordinator, and starts a server on each of its cards that can hold it. With
+//! `--host` or `--workers 0`, the coordinator cannot see the GPUs, so it chooses bf16, checkpointing and micro-batches
+//! of 4,096 tokens.
+//!
+//! Commands that only sample start a server on each card, for each VLM in turn. SigLIP, CLIP and the bundled model stay
+//! on the CPU. A server gets a LoRA checkpoint merged and rounded to 16 bits, like a default export, and Quorum warns
+//! if that loses much of the update.
 
 mod cards;
 mod training;

@@ -14,7 +14,7 @@ const BURST_PAUSE: Duration = Duration::from_millis(700);
 /// Answers that keep coming for this long are a steady stream.
 const LONGEST_BURST: Duration = Duration::from_secs(3);
 /// The time of fewer answers is mostly that of loading the model.
-const FEWEST_TIMED: usize = 8;
+const MIN_TIMED: usize = 8;
 
 pub(super) struct ProgressState {
     /// When the bar was last drawn; `None` while there is no bar on the screen.
@@ -99,7 +99,7 @@ impl ProgressState {
         if self.burst_began.take_if(|began| has_ended || began.elapsed() > LONGEST_BURST).is_some() {
             let timed_tasks = self.tasks_done.saturating_sub(self.untimed_tasks.unwrap_or(0)).max(1);
             let is_enough =
-                timed_tasks >= FEWEST_TIMED * self.tasks_per_question || 2 * self.tasks_done >= self.tasks_total;
+                timed_tasks >= MIN_TIMED * self.tasks_per_question || 2 * self.tasks_done >= self.tasks_total;
             let seconds = (self.answered_at - self.phase_began).as_secs_f64();
             self.seconds_per_task = is_enough.then(|| seconds / timed_tasks as f64);
         }

@@ -16,7 +16,7 @@ const LONGEST_EDGE_OF_MANY: u32 = 2000;
 const JPEG_QUALITY: u8 = 95;
 /// A page is cut if it is this many times as high as it is wide.
 const LONG_PAGE: u32 = 3;
-const MOST_STRIPS: u32 = 32;
+const MAX_STRIPS: u32 = 32;
 /// A cut may move by this fraction of a strip, to pass between two lines of print.
 const LEEWAY: u32 = 16;
 
@@ -71,7 +71,7 @@ fn count_strips(width: u32, height: u32) -> u32 {
         return 1;
     }
     let unshrunk = LONGEST_EDGE * LEEWAY / (LEEWAY + 2);
-    height.div_ceil(unshrunk.max(2 * width)).min(MOST_STRIPS)
+    height.div_ceil(unshrunk.max(2 * width)).min(MAX_STRIPS)
 }
 
 /// The strips do not overlap, because a model would then list some items twice.

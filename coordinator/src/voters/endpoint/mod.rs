@@ -1,5 +1,16 @@
 //! A voter behind an OpenAI-compatible chat endpoint. Only the coordinator calls it, which keeps the key and the rate
 //! limit in one process.
+//!
+//! Images are sent as JPEGs of at most 2,048 pixels a side and `data.max_pixels` in all, without their metadata. Plain
+//! HTTP to another machine needs `--insecure`, and a private certificate authority needs `SSL_CERT_FILE`. A page that
+//! is at least three times as high as it is wide is cut into strips.
+//!
+//! Quorum asks for the answer alone. If the model replies with a sentence anyway, that counts as a vote for the one
+//! listed answer that it names. Refusals never become labels, but they are recognised mainly in English. A very small
+//! model tends to pick the first name of a list, so run such a model locally instead.
+//!
+//! The field `max_tokens` of `teacher.extra_body` raises the limit of 2,048 tokens, which includes thinking. A schema
+//! with lists gets up to 8,192. To keep whole sentences as answers, raise `rollout.max_new_tokens` above 32.
 
 mod images;
 mod job;

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 
 /// Minimum output token limit, because a reasoning model's thinking counts as output.
-const LEAST_TOKENS: u32 = 2048;
+const MIN_TOKENS: u32 = 2048;
 /// Follows the question if the whole response counts as the answer. Changing it changes the keys of stored replies.
 const ANSWER_ALONE: &str = "\nReply with the answer alone, without a sentence or an explanation.";
 const OLLAMA_CONTEXT: usize = 4096;
@@ -24,7 +24,7 @@ const BYTES_PER_TOKEN: usize = 3;
 pub(super) fn default_token_limit(config: &RunConfig) -> u64 {
     let with_lists = Schema::from_section(&config.data).filter(Schema::has_lists);
     let for_lists = with_lists.map_or(0, |schema| schema.max_object_tokens() as u64);
-    for_lists.max(config.rollout.max_new_tokens.max(LEAST_TOKENS).into())
+    for_lists.max(config.rollout.max_new_tokens.max(MIN_TOKENS).into())
 }
 
 /// The question about one row of the input. With a schema, it asks for all fields.
@@ -75,7 +75,7 @@ impl Prompt<'_> {
         let messages = self.build_messages("", self.name_images(0));
         let mut limits = vec![default_token_limit(&self.inputs.config)];
         for doublings in 0..5 {
-            limits.push(u64::from(LEAST_TOKENS) << doublings);
+            limits.push(u64::from(MIN_TOKENS) << doublings);
             limits.push(4000 << doublings);
         }
         limits.into_iter().map(move |limit| hash(&json!({"messages": messages, "max_completion_tokens": limit})))
@@ -172,7 +172,7 @@ impl Prompt<'_> {
     }
 }
 
-/// Splits a text into the parts of a message, with an image or its strips in the place of each placeholder.
+/// Splits a text into the parts of a message, with an image or its strips in place of each placeholder.
 fn interleave_images(text: &str, image_urls: Vec<Vec<String>>) -> Vec<Value> {
     let mut parts = Vec::new();
     let mut image_urls = image_urls.into_iter();

@@ -1,4 +1,9 @@
 //! A voter that is a file of answers from any tool.
+//!
+//! The confidence comes from the column `confidence`, `probability` or `score`, written as `0.91` or `91%`. A blank
+//! counts as certain, and `NaN` counts as the file's mean. To give several likely answers for an image, write a line
+//! for each, or use a transformers pipeline's `[{"label", "score"}]`. A line whose `finish_reason` is `length` does not
+//! vote.
 
 mod fields;
 mod replies;

@@ -143,7 +143,7 @@ fn count_caption_bytes(list: &[Vec<String>], template: &str, processor: &Process
 /// The right forms of a voter that may be the bare name of a model, such as `gpt-4o`.
 fn suggest_endpoint(source: &str) -> String {
     let name = source.rsplit('/').next().unwrap_or(source);
-    if [".csv", ".tsv", ".json", ".parquet", ".xlsx", ".run"].iter().any(|ending| name.contains(ending)) {
+    if [".csv", ".tsv", ".json", ".parquet", ".xlsx", ".run"].iter().any(|extension| name.contains(extension)) {
         return String::new();
     }
     let url = match name.split('-').next() {

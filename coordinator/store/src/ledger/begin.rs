@@ -38,7 +38,7 @@ impl LedgerDraft {
         Ok(this)
     }
 
-    /// Puts it in the place of any earlier ledger.
+    /// Puts it in place of any earlier ledger.
     ///
     /// # Errors
     /// It cannot be synced or renamed.

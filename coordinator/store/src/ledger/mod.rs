@@ -5,12 +5,12 @@
 
 mod begin;
 mod browse;
-mod mend;
 #[doc(hidden)]
 pub mod moments;
 mod open;
 mod read;
 mod recover;
+mod repair;
 mod schema;
 mod seal;
 #[cfg(test)]
@@ -21,12 +21,12 @@ mod writer;
 
 pub use begin::LedgerDraft;
 pub use browse::{Browser, GroupRow};
-pub use mend::mended;
 pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
 pub use recover::{ABSENT_LABELS, EARLIER_ROWS, ROW_KEYS, VOTER_KEYS, WORDINGS};
 pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
 pub use recover::{FUSION, KNOWN_LABELS, POOLED, REPLAY, SAMPLE_ONLY, SAMPLING_SECONDS, pool_writes, since};
+pub use repair::mended;
 pub use seal::Damaged;
 pub use thread::Ledger;
 pub use write::Write;

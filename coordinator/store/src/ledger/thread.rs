@@ -3,7 +3,7 @@
 use super::read::{self, EncodedGroups, EvalRow, History};
 use super::write::{self, Write};
 use super::writer::{Change, DiskFullAt, Note, Request, Writer};
-use super::{LedgerError, begin, mend, open, schema};
+use super::{LedgerError, begin, open, repair, schema};
 use crate::ledger::moments::reached;
 use quorum_core::TaskKind;
 use std::path::{Path, PathBuf};
@@ -79,7 +79,7 @@ impl Ledger {
         let epoch = write::begin_epoch(&tx, now).map_err(wrap)?;
         let commits = || tx.query_row("SELECT COUNT(*) FROM steps", [], |r| read::uint(r, 0)).map_err(wrap);
         let before = commits()?;
-        let dropped_groups = mend::drop_damaged(&tx).map_err(wrap)?;
+        let dropped_groups = repair::drop_damaged(&tx).map_err(wrap)?;
         let taken_back = before - commits()?;
         tx.commit().map_err(wrap)?;
         reached();
@@ -129,13 +129,13 @@ impl Ledger {
     pub async fn write(&self, writes: Vec<Write>) -> oneshot::Receiver<Result<(), LedgerError>> {
         let (reply, answer) = oneshot::channel();
         let note = Box::new(move |result| drop(reply.send(result)));
-        self.hand_over(Change { writes, note, patient: false }).await;
+        self.hand_over(Change { writes, note, can_wait: false }).await;
         answer
     }
 
     /// Queues `writes` as one atomic change and calls `note` once they are durable. Retries while the disk is full.
     pub async fn write_noted(&self, writes: Vec<Write>, note: Note) {
-        self.hand_over(Change { writes, note, patient: true }).await;
+        self.hand_over(Change { writes, note, can_wait: true }).await;
     }
 
     async fn hand_over(&self, change: Change) {

@@ -32,7 +32,7 @@ pub(super) struct Change {
     pub(super) writes: Vec<Write>,
     pub(super) note: Note,
     /// Whether to retry on a full disk instead of failing.
-    pub(super) patient: bool,
+    pub(super) can_wait: bool,
 }
 
 pub(super) enum Request {
@@ -72,7 +72,7 @@ impl Writer {
     /// Serves requests until all senders are dropped.
     pub(super) async fn serve(mut self, mut requests: mpsc::Receiver<Request>) {
         while let Some(first) = self.next(&mut requests).await {
-            if matches!(first, Request::Write(Change { patient: true, .. })) && self.tried.elapsed() < GATHER {
+            if matches!(first, Request::Write(Change { can_wait: true, .. })) && self.tried.elapsed() < GATHER {
                 tokio::time::sleep_until(self.tried + GATHER).await;
             }
             let mut changes = Vec::new();
@@ -91,7 +91,7 @@ impl Writer {
             self.flush(changes);
         }
         let left = std::mem::take(&mut self.waiting);
-        self.flush(left.into_iter().map(|change| Change { patient: false, ..change }).collect());
+        self.flush(left.into_iter().map(|change| Change { can_wait: false, ..change }).collect());
         // A clean stop leaves all data in the main file. After a crash, SQLite recovers the WAL on the next open.
         if let Err(e) = self.connection.pragma_update(None, "wal_checkpoint", "TRUNCATE") {
             tracing::debug!("ledger: final checkpoint: {e}");
@@ -139,7 +139,7 @@ impl Writer {
         let full = result.as_ref().is_err_and(LedgerError::is_full);
         *self.full_at.lock().unwrap_or_else(PoisonError::into_inner) = full.then(Instant::now);
         for change in changes {
-            if full && change.patient {
+            if full && change.can_wait {
                 if self.waiting.is_empty() {
                     self.again = Instant::now() + AGAIN;
                 }

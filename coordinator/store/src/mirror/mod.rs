@@ -5,6 +5,9 @@
 //!
 //! Keys below the prefix: `epochs/EEEEEEEEEE` (who may write: the newest), `snapshots/SSSSSSSSSS-EEEEEEEEEE/…` and
 //! `snapshots/SSSSSSSSSS-EEEEEEEEEE.json` (S = steps, E = epoch). The network part is behind the cargo feature `s3`.
+//!
+//! Once a check finds the beginning of drift, each upload also has the checkpoint from before it. Only one coordinator
+//! can use a prefix, so restoring a run stops the original at its next upload.
 
 mod bucket;
 #[cfg(feature = "s3")]

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 const REPEATED: Duration = Duration::from_secs(60);
 const REPETITIONS: usize = 6;
 /// S3's limit on parts per object.
-const MOST_PARTS: u64 = 10_000;
+const MAX_PARTS: u64 = 10_000;
 /// Minimum size of an upload part in bytes. `PARTS` are in flight at once.
 const PART: u64 = 8 << 20;
 const PARTS: usize = 3;
@@ -104,7 +104,7 @@ impl Store {
         }
         let mut unfinished = self.unfinished.lock().await;
         let upload = unfinished.insert(self.inner.put_multipart(&self.key(name)).await.map_err(wrong)?);
-        let each = PART.max(size.div_ceil(MOST_PARTS));
+        let each = PART.max(size.div_ceil(MAX_PARTS));
         let mut left = size;
         let mut sending = JoinSet::new();
         loop {

@@ -1,4 +1,18 @@
 //! The events that a run emits to its observers: progress bars, plain output and tests.
+//!
+//! `--progress json` prints each event with these fields.
+//!
+//! - `start`: `run_dir`, `grpc`, `http`, `url`, `dashboard_url`, `join_file`, `training_questions`,
+//!   `training_set_aside`, `held_out_questions`, `held_out_set_aside`.
+//! - `phase`: `phase` (`evaluate`, `teach`, `sample`, `train` or `complete`), and `version` or `step`.
+//! - `step`: `step`, `steps`, `seconds`, `seconds_left`, `tokens_per_second`, `metrics`.
+//! - `waiting`: `for` (null when the wait ends), `seconds`, `limit_seconds`, `text`.
+//! - `evaluated`: `version`, `figures`.
+//! - `lost`: `id`, `pid`, `seconds`, `text`.
+//! - `note`: `text`.
+//! - `report`: `report`, as in `report.json`.
+//! - `labelled`: At the end of `label`: `to`, `run_dir`, `rows` and `unlabelled`. `label --json` adds all rows as
+//!   `labels`.
 
 use quorum_labels::evaluate::EvalMetrics;
 use quorum_scheduler::{Phase, Task, Waiting};

@@ -1,5 +1,8 @@
 //! `--exec-on-step`: runs a user's command after every step, in the background, with the events since its last call as
 //! JSON lines. The command has a timeout and can neither delay nor fail the run; its failures are logged.
+//!
+//! The command gets the new `step` and `evaluated` events on standard input, and `QUORUM_STEP`, `QUORUM_STEPS`,
+//! `QUORUM_RUN_DIR` and `QUORUM_RUN_ID` in its environment. It never blocks training, and is killed after 30 seconds.
 
 use super::Event;
 use super::text::json_line;

@@ -2,6 +2,12 @@
 //!
 //! Response metrics cover all responses, including dropped groups. The learner's metrics cover only trained tokens.
 //! A metric without data in a step is NaN here and null in the file, never 0.
+//!
+//! In `metrics.jsonl`, a metric is null where a step has no value. Response statistics include dropped groups, while
+//! `entropy`, `kl` and `loss` cover only trained tokens. `drift_lost_ratio` is in the step that follows a check for
+//! drift. With a schema, `agreement_by_field/NAME` is the agreement on one field, `absent_by_field/NAME` its share of
+//! null, `alike_by_field/NAME` the share of the pairs of images with the same value, and `valid_ratio` that of valid
+//! objects. In `timing.jsonl`, `wait_seconds`, `sample_seconds` and `train_seconds` add up to `step_seconds`.
 
 pub use crate::deprecated::step_metrics::*;
 

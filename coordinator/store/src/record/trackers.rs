@@ -1,5 +1,7 @@
 //! `run.report_to`: one Python process for each experiment tracker, which follows the run's files of metrics.
 //! A tracker can neither delay nor fail training. If it gives up, the user gets a warning.
+//!
+//! To upload a run from W&B's offline mode, finish it first, and then use `wandb sync RUN_DIR/wandb/offline-run-*`.
 
 use quorum_cluster::logging::notify;
 use quorum_cluster::process::{Child, python};

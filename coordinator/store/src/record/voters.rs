@@ -19,7 +19,7 @@ pub fn lines(fusion: &Fusion) -> Vec<String> {
     [list_warnings(fusion), format_table(fusion)].concat()
 }
 
-/// What was assumed in reading the voters' values, and what speaks against trusting their vote.
+/// What was assumed in reading the voters' values, and any reasons not to trust their vote.
 #[doc(hidden)]
 pub fn list_warnings(fusion: &Fusion) -> Vec<String> {
     let mut warnings = Vec::<VoteWarning>::new();

@@ -1,4 +1,29 @@
 //! The run directory: its lock, its files and atomic writes to them.
+//!
+//! The manual lists the files that users read. These are the others.
+//!
+//! - `revisions.json`: What `label` and `review` wrote into the output, to tell your changes from it.
+//! - `forgetting/`: The start model's responses in the check for forgetting, and each checkpoint's result. The mirror
+//!   does not copy them.
+//! - `voters/`, `replay/`: The runs in which local voters answer, and the start model for replay, until their answers
+//!   are in the ledger.
+//! - `weights/`: Recent versions for the workers. The torch backend writes each as safetensors shards in
+//!   `train.precision`.
+//! - `endpoints.json`: The running coordinator's addresses, for `status` and `--coordinator-file`.
+//! - `layout.json`: The workers, devices and servers that `resume` starts. Only its owner can read it, because
+//!   `--engine-launch` may hold a key. The mirror does not copy it.
+//! - `lock`, `owner.json`: The owning coordinator. Another machine can take over after 15 seconds without renewal.
+//!
+//! A checkpoint is written to a temporary directory, synced and renamed before the ledger refers to it, and is verified
+//! before every use. Each learner rank writes its own optimiser shard, and any number of ranks can load them.
+//! `metrics.jsonl` and `set-aside.jsonl` are regenerated on resume.
+//!
+//! The torch backend writes checkpoint format 2, in the background while training goes on: f32 weights as
+//! `model-*.safetensors`, an EMA teacher as `teacher-*.safetensors`, and Adam's moments in the format of
+//! `torch.distributed.checkpoint`.
+//!
+//! `weights_sha256` is the digest of the trainable parameters only. For several shards, it is the SHA-256 of their
+//! data's digests in hex.
 
 pub mod checkpoints;
 pub mod compared;

@@ -231,17 +231,19 @@ fn calls_of_a_learner() {
 
 /// Bypasses the network, so that many more inputs can be tried.
 #[test]
-fn groups_are_checked_and_paid() {
+fn groups_are_checked_and_rewarded() {
     let dir = tempfile::tempdir().unwrap();
     let rewards = ["majority", "margin", "novelty", "expected", "confidence_weighted"];
     let all_inputs = rewards.map(|reward| inputs(dir.path(), &[&format!("rollout.reward={reward}")]));
     let task = Task { purpose: TaskKind::Train, step: 0, slot: 0 };
     let rewarded = |bytes: &[u8]| {
         let group = Group::try_from(v1::GroupMsg::decode(bytes).ok()?).ok()?;
-        let answers = check::read(&all_inputs[0], task, 0, &group).ok()?;
-        all_inputs.iter().try_for_each(|m| check::settle(m, task, group.clone(), answers.clone()).ok().map(drop))
+        let answers = check::validate(&all_inputs[0], task, 0, &group).ok()?;
+        all_inputs
+            .iter()
+            .try_for_each(|m| check::reward_or_grade(m, task, group.clone(), answers.clone()).ok().map(drop))
     };
     let whole = Member::join("worker").submissions[0].group.as_ref().unwrap().encode_to_vec();
-    assert!(rewarded(&whole).is_some(), "undamaged, it is paid");
+    assert!(rewarded(&whole).is_some(), "undamaged, it is rewarded");
     survives("groups", &[whole], |bytes| _ = rewarded(bytes));
 }

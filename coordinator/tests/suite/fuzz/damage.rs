@@ -43,7 +43,7 @@ fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
     let mut bytes = whole.to_vec();
     for edit in edits {
         let offset = |at: &u32| ((u64::from(*at) * bytes.len() as u64) >> 32) as usize;
-        let stretch = |at: &u32, n: &usize| offset(at)..(offset(at) + n).min(bytes.len());
+        let range = |at: &u32, n: &usize| offset(at)..(offset(at) + n).min(bytes.len());
         match edit {
             Edit::Bit(at, bit) => {
                 let at = offset(at);
@@ -58,9 +58,9 @@ fn edited(whole: &[u8], edits: &[Edit]) -> Vec<u8> {
                 bytes.splice(at..at, DICTIONARY[*word].iter().copied());
             }
             Edit::Cut(at) => bytes.truncate(offset(at)),
-            Edit::Drop(at, n) => drop(bytes.drain(stretch(at, n))),
+            Edit::Drop(at, n) => drop(bytes.drain(range(at, n))),
             Edit::Twice(at, n) => {
-                let part = stretch(at, n);
+                let part = range(at, n);
                 let again = bytes[part.clone()].to_vec();
                 bytes.splice(part.end..part.end, again);
             }

@@ -23,11 +23,12 @@ fn the_top_help_has_every_command_and_the_main_path_on_the_first_screen() {
     let help = parse("quorum --help").unwrap_err().to_string();
     let line_of = |name: &str| help.lines().position(|line| line.starts_with(&format!("  {name} ")));
     for (name, _) in commands().iter().filter(|(name, _)| !name.contains(' ')) {
-        assert!(line_of(name).is_some(), "{name} is under no task: {help}");
+        assert!(line_of(name).is_some(), "{name} is under no job: {help}");
     }
-    let path = ["plan", "train", "compare", "export", "quorum", "label"].map(|name| line_of(name).unwrap());
+    let path = ["probe", "train", "resume", "export", "quorum", "status"].map(|name| line_of(name).unwrap());
     assert!(path.is_sorted(), "{help}");
     assert!(path[5] < 24, "{help}");
+    assert!(line_of("label") > line_of("eval"), "{help}");
     assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
     let example = Vec::from_iter(help.lines().skip(path[4]).take_while(|line| !line.is_empty())).concat();
     assert!(parse(&example.replace('\\', "")).unwrap().ignored.warnings().is_empty(), "{example}");

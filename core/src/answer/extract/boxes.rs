@@ -16,7 +16,7 @@ struct BoxSpan {
 }
 
 /// Maximum number of boxes that are joined into one answer.
-const MOST_JOINED: usize = 12;
+const MAX_JOINED: usize = 12;
 
 /// Returns the content of the last non-empty box. Consecutive boxes that form a list are joined into one answer.
 pub(super) fn last(text: &str) -> Option<BoxedAnswer> {
@@ -31,7 +31,7 @@ pub(super) fn last(text: &str) -> Option<BoxedAnswer> {
             None => used.push(*s),
             // Nested boxes count as one.
             Some(next) if s.end > next.command => {}
-            Some(next) if used.len() < MOST_JOINED && text.get(s.end..next.command).is_some_and(is_list_mark) => {
+            Some(next) if used.len() < MAX_JOINED && text.get(s.end..next.command).is_some_and(is_list_mark) => {
                 used.push(*s)
             }
             Some(_) => break,

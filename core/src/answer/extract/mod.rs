@@ -1,4 +1,8 @@
 //! Extracts the final answer from a response, without interpreting it.
+//!
+//! A response's answer is its last non-empty, balanced `\boxed{…}` or `\fbox{…}`. Adjacent boxes form a list.
+//! `<answer>` tags take precedence, and anything inside `<think>` is ignored. If the chat template opens the thought, a
+//! response has no answer until `</think>`.
 
 mod boxes;
 mod number;

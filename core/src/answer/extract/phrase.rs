@@ -63,7 +63,7 @@ const ENDS: &[&str] = &[
     "，因为",
 ];
 /// Maximum number of phrase matches to try, starting from the last.
-const MOST_TRIED: usize = 8;
+const MAX_TRIED: usize = 8;
 
 /// Finds the answer that a phrase introduces, using the given version of the rules.
 pub(super) fn find(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
@@ -105,11 +105,11 @@ fn after_mark(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
     let lower = text.to_ascii_lowercase();
     let mut marks: Vec<(usize, usize)> = Vec::new();
     for mark in MARKS {
-        marks.extend(lower.rmatch_indices(mark).take(MOST_TRIED).map(|(i, m)| (i + m.len(), i)));
+        marks.extend(lower.rmatch_indices(mark).take(MAX_TRIED).map(|(i, m)| (i + m.len(), i)));
     }
     marks.sort_unstable_by(|a, b| b.cmp(a));
     marks.dedup_by_key(|(end, _)| *end);
-    marks.iter().take(MOST_TRIED).find_map(|(end, start)| {
+    marks.iter().take(MAX_TRIED).find_map(|(end, start)| {
         let answer = announced(text.get(*end..)?, rules)?;
         Some(StatedAnswer { answer: answer.to_owned(), at: *start })
     })

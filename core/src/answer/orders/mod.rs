@@ -1,5 +1,14 @@
 //! Rotates the options of a multiple-choice question, and translates answers back to the question as it was written.
 //! A vote across these orders counts options, so a model's liking for one letter cancels out. Pure.
+//!
+//! Each rotation gets equally many responses, so a group of 10 shrinks to 9 for three options. Twelve suits two, three,
+//! four and six options. Such a question gets no other views. The setting also applies to a teacher, to the sampled
+//! answers of an evaluation and to `answer --samples`. There, a tie goes to the option whose responses were likeliest,
+//! and "any is right" says little. All answers have the letters of the question as it was written.
+//!
+//! Some options keep their place: "none of the above" and all after it, "both A and B" together with A and B, images,
+//! and letters in the image such as "point B". The run warns if few of your questions can be rotated. The setting does
+//! not work with voters, scored choices, reward functions, an answer extractor or a judge.
 
 mod references;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Documents every key: its meaning, default, allowed values, whether it is in the digest, and its names in other
-//! frameworks. Meanings come from the fields' doc comments, so the code, `quorum config` and docs/configuration.md
-//! share one text.
+//! frameworks. Meanings come from the fields' doc comments, so the code, `quorum config` and
+//! docs/reference/configuration.md share one text.
 
 mod source;
 #[cfg(test)]
@@ -31,7 +31,7 @@ const SOURCES: [&str; 17] = [
     include_str!("../sections/objective.rs"),
     include_str!("../sections/cluster.rs"),
     include_str!("../train.rs"),
-    include_str!("../../vote.rs"),
+    include_str!("../../vote/rule.rs"),
     include_str!("../../reward/mod.rs"),
     include_str!("../../answer/mod.rs"),
     include_str!("../../answer/extract/mod.rs"),

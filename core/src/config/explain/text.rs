@@ -121,7 +121,7 @@ pub fn annotated(config: &RunConfig, width: usize) -> Result<String, ConfigError
     Ok(out)
 }
 
-/// Generates docs/configuration.md.
+/// Generates docs/reference/configuration.md.
 pub fn reference() -> String {
     let mut out = String::from(
         "# Configuration keys\n\n<!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. \
@@ -151,7 +151,7 @@ pub fn reference() -> String {
         }
     }
     out.push_str(
-        "\n## Names in other frameworks\n[`--config` translates](other-trainers.md) the keys of EasyR1, MM-UPT and verl. \
+        "\n## Names in other frameworks\n[`--config` translates](../training/other-trainers.md) the keys of EasyR1, MM-UPT and verl. \
          `quorum config --explain KEY` knows the keys that are missing here, too.\n\n| name | framework | Quorum key | \
          note |\n|---|---|---|---|\n",
     );

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use yaml_rust2::{Yaml, YamlLoader};
 
 /// How many `${…}` references may lead to one another.
-const MOST_REFERENCES: usize = 32;
+const MAX_REFERENCES: usize = 32;
 /// Hydra's mark for a value that is still missing.
 const MISSING: &str = "???";
 
@@ -68,7 +68,7 @@ impl Tree {
 
     /// The value at a path with its references filled in, or null. The paths below it make an object.
     pub fn get(&self, path: &str) -> Result<Value, String> {
-        self.resolve(path, MOST_REFERENCES)
+        self.resolve(path, MAX_REFERENCES)
     }
 
     fn resolve(&self, path: &str, references_left: usize) -> Result<Value, String> {

@@ -80,7 +80,7 @@ pub struct DataSection {
     /// The ids of `data.choices`, in its order, if the list has any.
     /// A label may be an id, and outputs get a column with it.
     pub choice_ids: Vec<String>,
-    /// A JSON Schema of the fields to read from each image, as text (`--schema`; docs/fields.md).
+    /// A JSON Schema of the fields to read from each image, as text (`--schema`; docs/labelling/invoices.md).
     pub schema: String,
     /// How the numbers and dates of a schema's fields are written, as a language and a country such as "de-DE"
     /// (`--locale`). Empty = infer it from each column.

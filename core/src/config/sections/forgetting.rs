@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// `[forgetting]`: other questions than the task's, which the start model and the trained one answer at the end of a
-/// run and in `compare` (docs/forgetting.md). They never affect the weights.
+/// run and in `compare` (docs/training/evaluation.md). They never affect the weights.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ForgettingSection {
@@ -22,7 +22,7 @@ impl Default for ForgettingSection {
 }
 
 /// `[replay]`: rows on which the model learns to keep the start model's own answers to general questions, so that it
-/// forgets less (docs/forgetting.md). It is for self-training and supervised training.
+/// forgets less (docs/training/other-models.md). It is for self-training and supervised training.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReplaySection {

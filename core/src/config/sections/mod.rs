@@ -1,7 +1,7 @@
 //! The configuration sections. Defaults are the same for every model and follow the MM-UPT paper, or its code where the
 //! paper is silent.
 //!
-//! The keys' doc comments are written for users: they appear in `quorum config` and `docs/configuration.md`.
+//! The keys' doc comments are written for users: they appear in `quorum config` and `docs/reference/configuration.md`.
 
 mod cache;
 mod cluster;

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// `[pool]`: pseudo-labels from all of the teacher's answers together, for votes and scores alike. The steps apply
-/// among rows with the same question, and turn themselves off where questions or answers do not recur (docs/voters.md).
+/// among rows with the same question, and turn themselves off where questions or answers do not recur
+/// (docs/labelling/voters.md).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PoolSection {

@@ -58,7 +58,7 @@ pub struct RolloutSection {
     /// What those functions get as the ground truth.
     pub ground_truth: GroundTruth,
     /// Shell command for `rollout.reward = "command"`.
-    /// It reads one JSON line per group and replies `{"rewards": [...]}` (docs/recipes.md).
+    /// It reads one JSON line per group and replies `{"rewards": [...]}` (docs/training/rewards.md).
     pub reward_command: String,
     /// Seconds allowed for the rewards of one group. After twice as long the run stops, and can be resumed.
     pub reward_seconds: f64,

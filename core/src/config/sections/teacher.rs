@@ -17,13 +17,13 @@ pub struct TeacherSection {
     /// The policy labels any missing questions, and takes over after `teacher.every` steps.
     pub run: String,
     /// Other models that vote beside the start model (`--voter`): hub names or folders of contrastive models and VLMs,
-    /// URL#MODEL of OpenAI-compatible endpoints, files of answers, or earlier runs (docs/voters.md).
+    /// URL#MODEL of OpenAI-compatible endpoints, files of answers, or earlier runs (docs/labelling/voters.md).
     pub voters: Vec<String>,
     /// Shares of the vote that are set by hand, as "NAME=SHARE" (`--voter-weight`).
     /// NAME is `start` or a part of a voter's name. The other voters divide the rest as the evidence says.
     pub weights: Vec<String>,
     /// A person's labels for some rows (`--known-labels`): reviewed runs, files, columns of the data or folders of
-    /// class sub-folders (docs/review.md). A run keeps the labels that it began with.
+    /// class sub-folders (docs/labelling/review.md). A run keeps the labels that it began with.
     pub known_labels: Vec<String>,
     /// What a contrastive voter compares an image with; {} stands for each answer.
     pub caption: String,

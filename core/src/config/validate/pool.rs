@@ -8,7 +8,7 @@ use crate::rules;
 use std::collections::HashMap;
 
 /// More neighbours than this would average over most of a small pool, and enlarge every row of the ledger.
-const MOST_NEIGHBOURS: u32 = 64;
+const MAX_NEIGHBOURS: u32 = 64;
 /// How many mistakes in a list of answers are reported, and how much of a name they quote.
 const SHOWN_MISTAKES: usize = 3;
 const SHOWN_CHARS: usize = 60;
@@ -18,7 +18,7 @@ pub(super) fn check_pool(config: &RunConfig, need: &mut Need) {
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
     need(rules::pool::is_known(pool.rules), "pool.rules must be from 1 to 6");
-    need(pool.neighbours <= MOST_NEIGHBOURS, &format!("pool.neighbours must be at most {MOST_NEIGHBOURS}; 0 = off"));
+    need(pool.neighbours <= MAX_NEIGHBOURS, &format!("pool.neighbours must be at most {MAX_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || config.teacher.votes(),
         "pool.prior, pool.neighbours and pool.keep work on a teacher's answers: give --choices, or set \

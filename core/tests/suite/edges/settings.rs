@@ -73,7 +73,7 @@ fn keys_take_what_is_within_their_bounds_and_are_named_beyond() {
 }
 
 #[test]
-fn who_pays_judges_and_teaches_follows_from_objective_and_reward() {
+fn who_rewards_judges_and_teaches_follows_from_objective_and_reward() {
     let distils = "objective.kind=distillation view.count=2 objective.teacher_rate";
     for (set, expected) in [
         ("", "own_vote reference"),
@@ -134,8 +134,9 @@ fn each_purpose_has_its_samples_and_views() {
 }
 
 #[test]
-fn what_is_told_of_keys_and_of_slips_of_the_pen_stays() {
-    let documented = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md"));
+fn the_explanations_of_keys_and_of_typos_stay() {
+    let documented =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md"));
     assert!(config::reference() == documented.unwrap(), "run `xtask config-docs`");
     let mut output = String::new();
     for name in

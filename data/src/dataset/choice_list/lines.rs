@@ -48,14 +48,15 @@ fn split(line: &str) -> Option<Vec<String>> {
     (!quoted).then_some(cells)
 }
 
-/// `ending` is the file's, in lower case.
-pub(super) fn read(text: &str, ending: &str) -> Result<ChoiceList, String> {
+/// `extension` is the file's, in lower case.
+pub(super) fn read(text: &str, extension: &str) -> Result<ChoiceList, String> {
     let is_remark = |line: &&str| line.trim_start().starts_with("# ") || line.starts_with("sep=");
     let rows = cells(&Vec::from_iter(text.split(['\n', '\r']).filter(|line| !is_remark(line))).join("\n"))?;
     // A spreadsheet may have titles above its header.
     let titles = rows.iter().take(3).take_while(|row| filled(row.to_vec()).len() == 1).count();
-    let below_header =
-        |at: usize| ListColumns::from_header(rows.get(at)?, &rows[at + 1..], ending).map(|columns| (columns, at + 1));
+    let below_header = |at: usize| {
+        ListColumns::from_header(rows.get(at)?, &rows[at + 1..], extension).map(|columns| (columns, at + 1))
+    };
     if let Some((columns, first)) = below_header(titles).or_else(|| below_header(0)) {
         return columns.read(&rows[first..]).map(ChoiceList::with_ids_taken_out);
     }
@@ -80,7 +81,7 @@ struct ListColumns {
 
 impl ListColumns {
     /// `None` if `header` is an answer like the others.
-    fn from_header(header: &[String], rows: &[Vec<String>], ending: &str) -> Option<Self> {
+    fn from_header(header: &[String], rows: &[Vec<String>], extension: &str) -> Option<Self> {
         let header = &header[..=header.iter().rposition(|cell| !cell.is_empty())?];
         let holds_ids = |at: &usize| rows.iter().all(|row| row.get(*at).is_some_and(|cell| is_id(cell)));
         let columns = || 0..header.len();
@@ -101,7 +102,7 @@ impl ListColumns {
         let is_known =
             |cell: &String| [ID_COLUMNS, NAME_COLUMNS, SYNONYM_COLUMNS].iter().any(|c| rank(c, cell).is_some());
         // Outside a table, `name` and `description` may well be answers, such as the fields of a form.
-        let is_table = matches!(ending, "csv" | "tsv");
+        let is_table = matches!(extension, "csv" | "tsv");
         let is_answer = !is_table && matches!(&*folded(&header[name]), "name" | "description") && header.len() == 1;
         let is_wide = is_table && header.len() > 1 && rows.iter().all(|row| row.len() >= header.len());
         let is_header = id.is_some() || is_wide || header.iter().all(is_known) && !is_answer;

@@ -1,4 +1,9 @@
 //! What `--choices` names: a text file with one answer a line, a table, JSON or YAML, or a folder of class sub-folders.
+//!
+//! With a list, a VLM *scores* each answer instead of writing one. This needs Quorum's own engine, and a model that
+//! answers without thinking first. A run's evaluations and `compare` still use free responses, as the exported model
+//! will give them. If the model often denies a listed answer, as in "No damage.", the run stops and asks you to list
+//! that wording as a synonym of what it means.
 
 mod decorated;
 pub(super) mod ids;

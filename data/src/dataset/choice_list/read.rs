@@ -11,7 +11,7 @@ use std::io::Read;
 use std::path::Path;
 
 /// A larger file is not a list of answers.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The answers of [`ChoiceList::read`].
 ///
@@ -33,10 +33,10 @@ impl ChoiceList {
             return Some(list).filter(|list| list.answers.len() > 1).ok_or_else(few);
         }
         let text = text(path)?;
-        let ending = ending(path);
-        let list = match structured::read(&text, &ending) {
+        let extension = extension(path);
+        let list = match structured::read(&text, &extension) {
             Some(list) => list?,
-            None => lines::read(&decorated::keep_names(&text)?, &ending)?,
+            None => lines::read(&decorated::keep_names(&text)?, &extension)?,
         };
         if list.answers.len() < 2 {
             return Err(format!("it lists fewer than two answers; {FORMAT}"));
@@ -54,7 +54,7 @@ impl ChoiceList {
         let is_path = path.exists()
             || folder_names(path).is_some()
             || ["/", "./", "../", "~/"].iter().any(|start| argument.starts_with(start))
-            || ["txt", "csv", "tsv", "json", "yaml", "yml", "names"].contains(&ending(path).as_str());
+            || ["txt", "csv", "tsv", "json", "yaml", "yml", "names"].contains(&extension(path).as_str());
         if is_path || !argument.contains(',') {
             return Self::read(path);
         }
@@ -76,8 +76,8 @@ impl ChoiceList {
             return Ok(Self::from_names(names));
         }
         let text = text(path)?;
-        let ending = ending(path);
-        structured::read(&text, &ending).unwrap_or_else(|| lines::read(&text, &ending))
+        let extension = extension(path);
+        structured::read(&text, &extension).unwrap_or_else(|| lines::read(&text, &extension))
     }
 
     /// Reads a file as `data.rules` 1 and 2 do: every line is an answer, whatever it holds.
@@ -95,8 +95,8 @@ fn folder_names(path: &Path) -> Option<Vec<String>> {
     folder.is_dir().then(|| Vec::from_iter(class_folders(folder, split)))
 }
 
-/// The ending that says how to read the file's [`text`], in lower case.
-fn ending(path: &Path) -> String {
+/// The extension that says how to read the file's [`text`], in lower case.
+fn extension(path: &Path) -> String {
     match kind_of(path) {
         Some(Kind::Sheet) => "csv".to_owned(),
         _ => path.extension().unwrap_or_default().to_string_lossy().to_lowercase(),
@@ -113,7 +113,7 @@ fn text(path: &Path) -> Result<String, String> {
     if !path.is_file() {
         return Err(format!("it is not a regular file; {FORMAT}"));
     }
-    if size > MOST_BYTES {
+    if size > MAX_BYTES {
         return Err(format!("it has {size} bytes, and a list may have 1 MiB; {FORMAT}"));
     }
     if kind_of(path) == Some(Kind::Sheet) {

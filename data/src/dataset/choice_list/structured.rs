@@ -18,9 +18,9 @@ const NAME_FIELDS: [&str; 5] = ["display_name", "name", "label", "class", "title
 /// An answer's id, and its names.
 type Entry = (Option<String>, Vec<String>);
 
-/// `None` if the text is a list of lines. `ending` is the file's, in lower case.
-pub(super) fn read(text: &str, ending: &str) -> Option<Result<ChoiceList, String>> {
-    let declared = matches!(ending, "json" | "yaml" | "yml");
+/// `None` if the text is a list of lines. `extension` is the file's, in lower case.
+pub(super) fn read(text: &str, extension: &str) -> Option<Result<ChoiceList, String>> {
+    let declared = matches!(extension, "json" | "yaml" | "yml");
     let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     if lines().next().is_some_and(|line| line.replace(' ', "").starts_with("item{")) {
         return Some(entries(&label_map(text)).map(list).ok_or_else(|| format!("an item has no name; {FORMAT}")));

@@ -1,4 +1,23 @@
 //! File formats. Each yields rows of [`Cell`]s and can read a row again; none interprets them.
+//!
+//! - `.parquet`: Uncompressed, zstd, snappy or gzip.
+//! - `.jsonl`, `.json`: JSON must be a list of records, or an object that contains only that list.
+//! - `.csv`, `.tsv`: The delimiter is detected. Titles, empty rows and spaces around a cell are ignored. Text files may
+//!   be UTF-8, UTF-16 or Windows-1252.
+//! - `.xlsx`: The first visible sheet with a known column. Numbers lose their formatting (50% is `0.5`) and dates
+//!   become `2021-03-15`. The fields of a schema keep the percentages, and codes such as `007` or `INV-0012`, that
+//!   their cells show. At most 128 MiB unpacked.
+//! - `.arrow`, `save_to_disk` folders: Uncompressed, with batches of at most 2 GiB and 4 million rows.
+//! - `.tar`: WebDataset shards of at most a million files. `KEY.json` holds the columns of `KEY.jpg`. Images without
+//!   such a file are one row each, unless their names have roles, as `KEY.left.jpg` does.
+//!
+//! A Parquet page is decompressed whole for each image, so keep row groups to about 100 images. One page of a damaged
+//! Parquet file can claim up to 2 GiB of memory.
+//!
+//! A spreadsheet completes `March 2024` or `4 March` to a whole date. So a date in a workbook gives no vote if its
+//! format hides the year, or hides a day that is the 1st. If such dates are right, give them a format that shows all of
+//! their parts. Of merged cells, only the first votes. A format such as `"INV-"0000` is a part of a text, but never
+//! changes a number. A currency format is ignored in both.
 
 mod arrow;
 mod csv;

@@ -114,7 +114,7 @@ fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Bo
         Some(format!("{} {what}, such as {}", count(names.len() as u64, noun), quoted(names.first()?)))
     };
     let notes = [
-        note(&left_out, "file", "in the archive left out as hidden or without an ending"),
+        note(&left_out, "file", "in the archive left out as hidden or without an extension"),
         note(&joined, "row", "with several images whose names begin alike"),
     ];
     Ok((samples, notes.into_iter().flatten().collect()))
@@ -135,7 +135,7 @@ fn grouped(files: impl IntoIterator<Item = (String, TarMember)>) -> Vec<Sample> 
 }
 
 impl TarMember {
-    /// What stands between the key and the ending, such as `0` in `cat.0.png`.
+    /// What stands between the key and the extension, such as `0` in `cat.0.png`.
     fn middle(&self) -> &str {
         self.suffix.rsplit_once('.').map_or("", |(middle, _)| middle)
     }
@@ -154,13 +154,15 @@ impl Sample {
             && middles.iter().any(|middle| !middle.chars().all(|c| c.is_alphabetic() || c == '_'))
     }
 
-    /// Splits a sample with dotted names into one for each name without its ending.
+    /// Splits a sample with dotted names into one for each name without its extension.
     fn by_whole_names(self) -> Vec<Self> {
         if !self.has_dotted_names() {
             return vec![self];
         }
         grouped(self.members.into_iter().map(|member| match member.suffix.rsplit_once('.') {
-            Some((middle, ending)) => (format!("{}.{middle}", self.key), TarMember { suffix: ending.into(), ..member }),
+            Some((middle, extension)) => {
+                (format!("{}.{middle}", self.key), TarMember { suffix: extension.into(), ..member })
+            }
             None => (self.key.clone(), member),
         }))
     }
@@ -184,7 +186,7 @@ impl Shard {
                 }
                 read_range(&self.file, range).map_err(|e| fault(Fault::BAD_SYNTAX, e.to_string()))
             };
-            let (column, ending) = suffix.rsplit_once('.').unwrap_or((suffix, suffix));
+            let (column, extension) = suffix.rsplit_once('.').unwrap_or((suffix, suffix));
             if is_image(Path::new(&name)) {
                 let bytes =
                     if with_images { read(most, "max_image_bytes", Fault::IMAGE_TOO_LARGE)? } else { Vec::new() };
@@ -192,10 +194,10 @@ impl Shard {
                 images.push(((column.len(), column), Cell::Map(image)));
             } else if is_video(Path::new(&name)) {
                 fields.push(("video".into(), Cell::Text(name)));
-            } else if matches!(ending, "json" | "txt" | "text" | "cls" | "question" | "answer") {
+            } else if matches!(extension, "json" | "txt" | "text" | "cls" | "question" | "answer") {
                 let bytes = read(self.options.max_record_bytes, "max_record_bytes", Fault::TOO_LONG)?;
                 let text = str::from_utf8(&bytes).map_err(|e| fault(Fault::BAD_SYNTAX, e.to_string()))?.trim();
-                if ending == "json" && !text.starts_with('[') {
+                if extension == "json" && !text.starts_with('[') {
                     let object = nan::read(Keys::All, text.as_bytes());
                     let object = object.map_err(|e| fault(Fault::BAD_SYNTAX, format!("not a JSON object ({e})")))?;
                     fields.extend(object.0.into_iter().map(|(key, value)| (key, value.into())));

@@ -1,4 +1,9 @@
 //! A text. Its label is a spelling that somebody gave.
+//!
+//! Texts agree if they differ only in case, Unicode form, spaces and ordinary punctuation. Accents, symbols and
+//! currencies count, and `ß` is not `ss`. So does a sign that changes a number, a grade or an address, as in `-5`,
+//! `.5`, `1 1/2`, `A-1`, `O-` and `jo.ann@example.org`. A tie goes to the reading that is closest to all others by edit
+//! distance, so the label is always something that a voter read. Of the spellings that agree, it has the commonest.
 
 use super::{TEXT_TOKENS, ValueKind, split_scalar};
 use crate::schema::ABSENT;
@@ -55,7 +60,7 @@ impl ValueKind for Text {
         }
         let is_garbled = pattern!(r"\x00[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}").is_match(text).unwrap_or(false);
         if is_garbled && context.field.rules.checks_surroundings {
-            return Err("it has a broken escape in the place of a letter".into());
+            return Err("it has a broken escape in place of a letter".into());
         }
         if text == context.field.question {
             return Err("it repeats the question".into());

@@ -61,7 +61,7 @@ fn join_groups(text: &str) -> Option<String> {
 }
 
 impl WrittenNumber {
-    /// Its canonical text if `decimal` is the decimal mark; `None` if it cannot be written so.
+    /// Its canonical text if `decimal` is the decimal separator; `None` if it cannot be written so.
     pub fn read(&self, decimal: char) -> Option<String> {
         let thousands = if decimal == '.' { ',' } else { '.' };
         let (whole, fraction) = self.digits.split_once(decimal).unwrap_or((&self.digits, "0"));

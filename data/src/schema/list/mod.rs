@@ -5,8 +5,8 @@ mod table;
 mod tests;
 mod written;
 
-pub use table::{DocumentKey, ItemMarks, ItemShares, ListTable, is_disputed};
-pub use written::{MOST_ITEMS, WrittenItem, WrittenValue};
+pub use table::{DocumentKey, ItemProvenance, ItemShares, ListTable, is_disputed};
+pub use written::{MAX_ITEMS, WrittenItem, WrittenValue};
 
 use super::kinds::{PUNCTUATION_TOKENS, plain_text};
 use super::shape::{ColumnShape, build_object, describe_members, is_lost, to_object_shape, to_strict_object};
@@ -32,7 +32,7 @@ pub struct ItemSchema {
     pub(super) has_objects: bool,
     /// Whether it is a plain value for which models are told that they may write null.
     pub(super) has_gaps: bool,
-    /// By `maxItems`, and at most [`MOST_ITEMS`].
+    /// By `maxItems`, and at most [`MAX_ITEMS`].
     pub(super) most_items: usize,
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 const KEY_COLUMNS: [(&str, ColumnType); 3] =
     [("row", ColumnType::Whole), ("image", ColumnType::Text), ("item", ColumnType::Whole)];
 /// After them, in a file of labels.
-const MARK_COLUMNS: [(&str, ColumnType); 4] = [
+const PROVENANCE_COLUMNS: [(&str, ColumnType); 4] = [
     ("confidence", ColumnType::Real),
     ("disputed", ColumnType::Text),
     ("source", ColumnType::Text),
@@ -37,7 +37,7 @@ pub struct ListTable {
 /// What a file of labels says about a list beside its values.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
-pub struct ItemMarks<'a> {
+pub struct ItemProvenance<'a> {
     pub source: Option<&'a str>,
     /// That of the whole list.
     pub confidence: Option<f64>,
@@ -99,7 +99,7 @@ impl Schema {
 }
 
 fn make_heading(list: &SchemaField, column: &str) -> String {
-    let is_taken = KEY_COLUMNS.iter().chain(&MARK_COLUMNS).any(|(name, _)| name.eq_ignore_ascii_case(column));
+    let is_taken = KEY_COLUMNS.iter().chain(&PROVENANCE_COLUMNS).any(|(name, _)| name.eq_ignore_ascii_case(column));
     if is_taken { format!("{}.{column}", list.name) } else { column.to_owned() }
 }
 
@@ -120,14 +120,19 @@ impl ListTable {
         documents.with_extension(format!("{}.{}", self.name, documents.extension().unwrap_or_default().display()))
     }
 
-    pub fn list_columns(&self, has_marks: bool) -> Vec<(&str, ColumnType)> {
+    pub fn list_columns(&self, has_provenance: bool) -> Vec<(&str, ColumnType)> {
         let types = self.items.columns().iter().map(|column| column.field.column_type());
         let own = self.headings.iter().map(String::as_str).zip(types);
-        KEY_COLUMNS.into_iter().chain(own).chain(MARK_COLUMNS.into_iter().filter(|_| has_marks)).collect()
+        KEY_COLUMNS.into_iter().chain(own).chain(PROVENANCE_COLUMNS.into_iter().filter(|_| has_provenance)).collect()
     }
 
     /// The lines of one document's items.
-    pub fn make_lines(&self, key: &DocumentKey, items: &[Item], marks: Option<ItemMarks>) -> Vec<Map<String, Value>> {
+    pub fn make_lines(
+        &self,
+        key: &DocumentKey,
+        items: &[Item],
+        provenance: Option<ItemProvenance>,
+    ) -> Vec<Map<String, Value>> {
         let hash = Self::hash_items(items);
         let mut lines = Vec::new();
         for (at, item) in items.iter().enumerate() {
@@ -135,19 +140,19 @@ impl ListTable {
             for (column, label) in self.items.columns().iter().zip(item) {
                 cells.push(column.field.to_json(&[Some(label)]).into());
             }
-            if let Some(marks) = marks {
-                let answered = marks.shares.map_or(1.0, |shares| shares.answered);
-                let shares = marks.shares.and_then(|shares| shares.cells.get(at)).map_or(&[][..], Vec::as_slice);
+            if let Some(provenance) = provenance {
+                let answered = provenance.shares.map_or(1.0, |shares| shares.answered);
+                let shares = provenance.shares.and_then(|shares| shares.cells.get(at)).map_or(&[][..], Vec::as_slice);
                 let least = shares.iter().copied().reduce(f32::min);
                 let disputed = self.headings.iter().zip(shares).filter(|(_, share)| is_disputed(**share, answered));
                 let disputed = Vec::from_iter(disputed.map(|(heading, _)| heading.as_str()));
                 // By way of the decimal text, to avoid spurious digits.
-                cells.push(least.map_or(marks.confidence, |least| least.to_string().parse().ok()).into());
+                cells.push(least.map_or(provenance.confidence, |least| least.to_string().parse().ok()).into());
                 cells.push((!disputed.is_empty()).then(|| disputed.join(", ")).into());
-                cells.push(marks.source.into());
+                cells.push(provenance.source.into());
                 cells.push(hash.as_str().into());
             }
-            let names = self.list_columns(marks.is_some()).into_iter().map(|(name, _)| name.to_owned());
+            let names = self.list_columns(provenance.is_some()).into_iter().map(|(name, _)| name.to_owned());
             lines.push(names.zip(cells).collect());
         }
         lines
@@ -155,7 +160,7 @@ impl ListTable {
 
     /// Says that the file of the `documents` has lost this table.
     pub fn describe_loss(&self, documents: &Path) -> String {
-        match documents.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("xlsx")) {
+        match documents.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("xlsx")) {
             true => format!("its sheet `{}` is missing; put it back", self.name),
             false => format!("its list {} is missing; put it back", self.locate_beside(documents).display()),
         }

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 /// Aligning two lists takes time that grows faster than their lengths.
 #[doc(hidden)]
-pub const MOST_ITEMS: usize = 500;
-const MOST_BYTES: usize = 500_000;
+pub const MAX_ITEMS: usize = 500;
+const MAX_BYTES: usize = 500_000;
 
 /// A cell of an item. Only its whole column shows what a number or a date in it means.
 #[doc(hidden)]
@@ -48,13 +48,13 @@ impl ItemSchema {
     #[doc(hidden)]
     pub fn split_items(&self, text: &str) -> Result<Vec<WrittenItem>, String> {
         let too_long = |limit: String| format!("it has more than {limit}; label each page alone with --split-pages");
-        if text.len() > MOST_BYTES {
-            return Err(too_long(format!("{MOST_BYTES} bytes")));
+        if text.len() > MAX_BYTES {
+            return Err(too_long(format!("{MAX_BYTES} bytes")));
         }
         let rules = self.schema.rules();
         let mut nodes = find_list(text, rules)?.items;
-        if nodes.len() > MOST_ITEMS {
-            return Err(too_long(format!("{MOST_ITEMS} items")));
+        if nodes.len() > MAX_ITEMS {
+            return Err(too_long(format!("{MAX_ITEMS} items")));
         }
         if nodes.iter().any(|node| node.is_ellipsis(rules)) {
             return Err("it leaves items out".to_owned());

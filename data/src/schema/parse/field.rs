@@ -14,7 +14,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Each request to an endpoint lists them all, and a local model scores each.
-const MOST_VALUES: usize = 10_000;
+const MAX_VALUES: usize = 10_000;
 /// Of a description, and of a listed value. Each cell of the data has a copy.
 const LONGEST_TEXT: usize = 10_000;
 /// The keywords that decide a field's kind and question. Tags are unique in any case.
@@ -122,8 +122,8 @@ impl<'a> FieldReader<'a> {
             let mut all = Vec::new();
             for variant in &variants {
                 all.extend(list_values(variant, self.rules));
-                if all.len() > MOST_VALUES && (self.rules.whole_values || variants.len() > 1) {
-                    return Err(format!("lists more than {MOST_VALUES} values; give fewer, or make it a string"));
+                if all.len() > MAX_VALUES && (self.rules.whole_values || variants.len() > 1) {
+                    return Err(format!("lists more than {MAX_VALUES} values; give fewer, or make it a string"));
                 }
             }
             is_nullable |= all.iter().any(|value| value.is_null());

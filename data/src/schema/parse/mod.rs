@@ -1,5 +1,12 @@
 //! Reads a JSON Schema as Pydantic, Zod and the chat APIs write it. A keyword is followed, or named in a note, or the
 //! schema is refused.
+//!
+//! A field may be absent if it allows null, or if its object has a list `required` that leaves it out. Without that
+//! list, all fields are required, unless Zod or Pydantic wrote the object. Any field of a list's item may be absent,
+//! and an absent list is written as an empty one.
+//!
+//! A schema may have 64 fields, 16 lists with 64 fields each, 5 levels, and 10,000 values in an `enum`. A voter's list
+//! may have 500 items and 500 KB.
 
 mod field;
 mod nested;
@@ -17,9 +24,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use variants::{Expander, Variant};
 
-const MOST_FIELDS: usize = 64;
+const MAX_FIELDS: usize = 64;
 /// Each tag is a question about every image.
-const MOST_QUESTIONS: usize = 256;
+const MAX_QUESTIONS: usize = 256;
 /// The other columns of a table of labels. A field called `id` takes that column's place.
 const RESERVED: [&str; 6] = ["row", "image", "question", "source", "error", "image_hash"];
 /// The keys under which requests to chat endpoints have a schema or a tool.
@@ -103,8 +110,8 @@ fn list_properties<'a>(top: &Variant<'a>, rules: DataRules) -> Result<Vec<(&'a s
     if names.is_empty() {
         return Err("it has no `properties`; give the schema of one object, with its fields".into());
     }
-    if names.len() > MOST_FIELDS {
-        return Err(format!("it has {} fields; give at most {MOST_FIELDS}", names.len()));
+    if names.len() > MAX_FIELDS {
+        return Err(format!("it has {} fields; give at most {MAX_FIELDS}", names.len()));
     }
     let mut properties: Vec<(&str, Vec<&Value>)> = Vec::new();
     for (name, schema) in lists.into_iter().flatten() {
@@ -133,9 +140,9 @@ fn describe_unused(unused: &Unused) -> Option<String> {
 }
 
 fn check(schema: &Schema) -> Result<(), String> {
-    if schema.questions.len() > MOST_QUESTIONS {
+    if schema.questions.len() > MAX_QUESTIONS {
         let questions = schema.questions.len();
-        return Err(format!("its fields and tags make {questions} questions an image; give at most {MOST_QUESTIONS}"));
+        return Err(format!("its fields and tags make {questions} questions an image; give at most {MAX_QUESTIONS}"));
     }
     // Tables are read without regard to case.
     let mut columns: HashSet<String> = RESERVED.map(str::to_owned).into();

@@ -2,17 +2,17 @@
 
 use super::field::{FieldReader, Merged, find_description};
 use super::variants::Variant;
-use super::{MOST_FIELDS, OBJECT_KEYWORDS, list_properties, list_required};
+use super::{MAX_FIELDS, OBJECT_KEYWORDS, list_properties, list_required};
 use crate::schema::list::VALUE_COLUMN;
 use crate::schema::shape::{Content, Member};
-use crate::schema::{ItemSchema, MOST_ITEMS, Schema};
+use crate::schema::{ItemSchema, MAX_ITEMS, Schema};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Of objects and lists. The whole object is the first, and a list and its items are one.
-const MOST_LEVELS: usize = 5;
-const MOST_LISTS: usize = 16;
+const MAX_LEVELS: usize = 5;
+const MAX_LISTS: usize = 16;
 
 /// Where a field or an object is in its schema.
 #[derive(Clone, Default)]
@@ -69,8 +69,8 @@ impl<'a> FieldReader<'a> {
             let member = self.merge(schemas).and_then(|merged| self.read_member(key, &merged, place));
             let member = member.map_err(|why| format!("the field `{key:.80}` {why}"))?;
             fields += member.list_fields().len();
-            if fields > MOST_FIELDS {
-                return Err(format!("it has more than {MOST_FIELDS} fields with those of its objects; give fewer"));
+            if fields > MAX_FIELDS {
+                return Err(format!("it has more than {MAX_FIELDS} fields with those of its objects; give fewer"));
             }
             members.push(member);
         }
@@ -107,10 +107,8 @@ impl<'a> FieldReader<'a> {
         if key.trim().is_empty() || key.contains(char::is_control) {
             return Err("needs a name of printable characters".into());
         }
-        if place.level > MOST_LEVELS {
-            return Err(format!(
-                "is more than {MOST_LEVELS} levels deep; flatten the schema, and remove any recursion"
-            ));
+        if place.level > MAX_LEVELS {
+            return Err(format!("is more than {MAX_LEVELS} levels deep; flatten the schema, and remove any recursion"));
         }
         if merged.values.is_some() || !is_object(&merged.variant) {
             let mut field = self.read(key, merged, &place)?;
@@ -144,8 +142,8 @@ impl<'a> FieldReader<'a> {
     pub fn read_items(&mut self, list: &Variant<'a>, items: &Merged<'a>, outer: &Place) -> Result<ItemSchema, String> {
         self.require_nesting()?;
         self.lists += 1;
-        if self.lists > MOST_LISTS {
-            return Err(format!("is one list too many; give at most {MOST_LISTS} lists"));
+        if self.lists > MAX_LISTS {
+            return Err(format!("is one list too many; give at most {MAX_LISTS} lists"));
         }
         // A row of a printed table may have a gap in any column, whatever the schema requires.
         let place = Place { is_in_list: true, level: outer.level, ..Place::default() };
@@ -165,7 +163,7 @@ impl<'a> FieldReader<'a> {
         let stated = list.get("maxItems").and_then(Value::as_u64).unwrap_or(u64::MAX);
         let has_plain_values = !has_objects && !schema.has_lists();
         let has_gaps = self.rules.checks_all_parts && has_plain_values && items.is_nullable;
-        Ok(ItemSchema { schema, has_objects, has_gaps, most_items: stated.min(MOST_ITEMS as u64) as usize })
+        Ok(ItemSchema { schema, has_objects, has_gaps, most_items: stated.min(MAX_ITEMS as u64) as usize })
     }
 
     fn require_nesting(&self) -> Result<(), String> {

@@ -6,12 +6,12 @@ use serde_json::Value;
 /// References and wrappers nest no deeper, unless they form a circle.
 const DEEPEST: usize = 16;
 /// Keywords that are looked at in a whole file, with those of a definition counted at each reference to it.
-const MOST_KEYWORDS: usize = 500_000;
+const MAX_KEYWORDS: usize = 500_000;
 const COMBINING: [&str; 5] = ["$ref", "allOf", "anyOf", "oneOf", "type"];
 /// Keywords that ask nothing of a value.
 const SILENT: [&str; 7] = ["title", "$schema", "$id", "$comment", "$defs", "definitions", "nullable"];
 
-/// Stands in the place of `description` among the keywords of a definition.
+/// Stands in place of `description` among the keywords of a definition.
 pub(super) const DEFINITIONS_DESCRIPTION: &str = "$ref.description";
 
 /// One of the forms that a value may have.
@@ -64,7 +64,7 @@ pub(super) struct Expander<'a> {
 
 impl<'a> Expander<'a> {
     pub fn new(root: &'a Value) -> Self {
-        Self { root, keywords_left: MOST_KEYWORDS }
+        Self { root, keywords_left: MAX_KEYWORDS }
     }
 
     pub fn names_draft(&self) -> bool {

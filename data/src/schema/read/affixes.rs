@@ -45,7 +45,7 @@ const FRAMES: &str = "is are was were be reads shows says has have contains cost
 /// Words that only name a number.
 const LABELS: &str = "total subtotal sub grand amount sum price cost due paid balance net gross tax vat tip qty quantity \
                       count number no nr num x value answer summe gesamt betrag totale totaal montant importe итого";
-/// What may follow a whole amount in the place of its decimals.
+/// What may follow a whole amount in place of its decimals.
 const CLOSERS: [&str; 9] = [".--", ",--", ".-", ",-", ".—", ",—", ":-", "/-", "/="];
 /// Markup, quotation marks and the like, which say nothing about the value.
 const HARMLESS: &str = "*\"'`“”„«»[].,;:!|";
@@ -58,9 +58,9 @@ const REMARK: &str = "the words or signs around it may change its value";
 #[derive(Default)]
 pub(super) struct Affixes {
     pub is_negative: bool,
-    /// Whether a dash stands in the place of its decimals, as in `1.200,-`.
+    /// Whether a dash stands in place of its decimals, as in `1.200,-`.
     pub is_closed: bool,
-    /// The decimal marks that amounts in its currency hardly ever have.
+    /// The decimal separators that amounts in its currency hardly ever have.
     pub unlikely_marks: &'static [Notation],
     /// Whether its unit is a scale in some language, as the `m` of `12 m` is.
     pub may_be_scaled: bool,

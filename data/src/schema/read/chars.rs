@@ -3,7 +3,7 @@
 use unicode_normalization::UnicodeNormalization;
 use unicode_properties::{GeneralCategory, GeneralCategoryGroup, UnicodeGeneralCategory};
 
-/// Arabic's decimal mark, which never separates thousands.
+/// Arabic's decimal separator, which never separates thousands.
 pub(in crate::schema) const ARABIC_DECIMAL: char = '٫';
 
 /// The text with ASCII digits, one kind of space, dash and apostrophe, and no invisible characters. Fractions and

@@ -1,4 +1,15 @@
 //! The format of a column of numbers or dates: what `data.locale` states, or what several of its cells show. Pure.
+//!
+//! Without a locale, Quorum infers the format for each voter and field. It looks at the voter's other cells, and at the
+//! values that the other voters give for the same cell. A format needs at least two cells that suggest it, and four
+//! times as many as contradict it. It also needs one such cell for every ten that have two meanings. Amounts in
+//! different currencies, and dates with different separators, may each have their own format. A currency without coins
+//! is evidence too, so `Rp 25.000` is 25000.
+//!
+//! If the cells show another format than `--locale` states, the command warns you, and those with two meanings stay
+//! doubtful. For images from several countries, leave the option out, or label each country on its own. A few locales,
+//! such as en-CA, write dates in several orders, so their cells decide. Numbers in JSON, Parquet or a workbook have a
+//! type, and keep their value in any locale.
 
 use super::style::{STYLES, find_style};
 use super::{Meaning, Meanings, Notation, Reading, list_labels, mark_ambiguous};
@@ -7,11 +18,11 @@ use crate::schema::lenient::LenientFormat;
 use std::collections::HashSet;
 
 /// One odd cell decides nothing.
-const FEWEST_CELLS: usize = 2;
-/// The cells that speak for a notation must be this many times as many as those that speak against it.
+const MIN_CELLS: usize = 2;
+/// The cells that suggest a notation must be this many times as many as those that contradict it.
 const CLEAR_MAJORITY: usize = 4;
 /// Each of them decides at most this many other cells, because a long column also has more misread ones.
-const MOST_DECIDED_EACH: usize = 10;
+const MAX_DECIDED_EACH: usize = 10;
 
 /// A cell of one source, such as a voter.
 #[doc(hidden)]
@@ -83,7 +94,7 @@ impl ColumnFormat {
         Self::infer_each(field, &[column.collect()])[0]
     }
 
-    /// The format of a writer that makes no slips, such as a program. One of its texts is enough to rule a notation
+    /// The format of a writer that makes no typos, such as a program. One of its texts is enough to rule a notation
     /// out, but only for texts of the same style.
     #[doc(hidden)]
     pub fn from_examples<'a>(field: &SchemaField, texts: impl IntoIterator<Item = &'a str>) -> Self {
@@ -308,7 +319,7 @@ fn count_clear_support(evidence: &[Evidence], winner: Notation, loser: Notation)
         }
     }
     let needed = CLEAR_MAJORITY * against + if is_usual_here { 0 } else { unusual };
-    (support >= needed.max(FEWEST_CELLS) && MOST_DECIDED_EACH * support >= open).then_some(support)
+    (support >= needed.max(MIN_CELLS) && MAX_DECIDED_EACH * support >= open).then_some(support)
 }
 
 /// The columns of several sources about the same rows, with the meanings of their cells.
@@ -323,7 +334,7 @@ impl<'a> Sources<'a> {
         let cell = self.columns[source][row].filter(|cell| !cell.is_typed)?;
         match self.meanings[source][row].as_ref()? {
             Meanings::ByNotation { meanings, .. } => {
-                // A currency speaks against a stated locale only in an amount such as `Rp 25.000`.
+                // A currency contradicts a stated locale only in an amount such as `Rp 25.000`.
                 let is_stated = self.field.find_stated_notation().is_some();
                 let counts = |meaning: &&Meaning| !meaning.defies_currency || is_stated && !meaning.is_unusual;
                 Some(Evidence { text: cell.text, meanings: meanings.iter().filter(counts).collect() })
@@ -377,7 +388,7 @@ impl<'a> Sources<'a> {
         let format = ColumnFormat::weigh(self.field, &evidence);
         // A source that writes numbers exactly as programs do, where another has a comma, has converted them.
         let is_undecided = format.is_unknown() && self.field.find_stated_notation().is_none();
-        if is_undecided && are_plain && converted > FEWEST_CELLS && 2 * converted > open {
+        if is_undecided && are_plain && converted > MIN_CELLS && 2 * converted > open {
             let general = CellFormat { basis: Basis::Cells(converted), ..ColumnFormat::OWN.general };
             return ColumnFormat { general, ..ColumnFormat::OWN };
         }

@@ -20,7 +20,7 @@ const ENDINGS: &str = "st nd rd th er re e º ª t z";
 const ERAS: &str = "bc bce be ah bs vs ec saka hijri heisei reiwa showa taisho minguo roc not هـ ه هش هق ش ዓም शक बिसं \
                     विसं พศ 平成 令和 昭和 大正 明治 民國 民国 紀元前 公元前 农历 農曆 단기 음력";
 /// Between the day and the year.
-const MOST_WORDS: usize = 6;
+const MAX_WORDS: usize = 6;
 const ROMAN_MONTHS: &str = "i ii iii iv v vi vii viii ix x xi xii";
 
 const CALENDAR: &str = "its year may be of another calendar";
@@ -308,7 +308,7 @@ fn find_month_in<'a>(name: &str, languages: impl Iterator<Item = &'a DateWords>)
 /// The month that some of the words name, if all others are fillers.
 fn find_month_among(words: &[String], context: &Context) -> Result<u32, &'static str> {
     let mut reason = "";
-    if words.len() > MOST_WORDS {
+    if words.len() > MAX_WORDS {
         return Err(reason);
     }
     for length in (1..=words.len().min(3)).rev() {

@@ -22,7 +22,7 @@ const LANGUAGES: &str = "af am ar ar-DZ ar-JO ar-MA as az be bg bn bs ca cs cy d
                          ta te th tk tr uk ur uz vi zh zh-Hant zu";
 /// The locales whose order of dates differs between the versions or the patterns of CLDR, and so between programs.
 const UNSETTLED_ORDERS: &str = "ak brx cop cv en-CA en-PH ha ks mt om quc sat sd-Deva so ti xh zh-Hans-MO zh-SG zu";
-/// The same for the decimal mark.
+/// The same for the decimal separator.
 const UNSETTLED_MARKS: &str = "ba fr-RW km ksh lmo nds oc prg rm scn st szl vec vmw";
 /// Where English dates begin with the month. ICU also writes them so for each country that it has no English for.
 const MONTH_FIRST_COUNTRIES: &str = "US AS GU MH MP PR UM VI";
@@ -42,7 +42,7 @@ fn parse_all(names: &str) -> Vec<IcuLocale> {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::schema) struct Locale {
     pub name: String,
-    /// Its decimal mark and the order of its dates, as far as they are settled.
+    /// Its decimal separator and the order of its dates, as far as they are settled.
     pub notations: Vec<Notation>,
     pub(super) dates: DateWords,
     pub(super) scales: ScaleWords,
@@ -71,7 +71,7 @@ impl Locale {
         // For a language that it lacks, ICU writes the months as M01 to M12.
         let november = write_month(&locale, Length::Long, 11).filter(|month| month != "M11");
         november.ok_or_else(unknown)?;
-        let decimal = find_decimal_mark(&locale).ok_or_else(unknown)?;
+        let decimal = find_decimal_separator(&locale).ok_or_else(unknown)?;
         let order = find_order(&locale).ok_or_else(unknown)?;
         let mut notations = Vec::new();
         for (notation, unsettled) in [(decimal, UNSETTLED_MARKS), (order, UNSETTLED_ORDERS)] {
@@ -111,7 +111,7 @@ fn is_kind_of(locale: &IcuLocale, general: &IcuLocale) -> bool {
         && general.id.region.is_none_or(|region| locale.id.region == Some(region))
 }
 
-fn find_decimal_mark(locale: &IcuLocale) -> Option<Notation> {
+fn find_decimal_separator(locale: &IcuLocale) -> Option<Notation> {
     let mut sample = Decimal::from(15);
     sample.multiply_pow10(-1);
     let write = |locale: &IcuLocale| {

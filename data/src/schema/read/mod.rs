@@ -2,6 +2,20 @@
 //!
 //! A kind of field gives a text's [`Meanings`]: its label under each [`Notation`] that it fits. The format of its
 //! column then chooses among them. A label has one meaning, which is itself, so it is never guessed at again.
+//!
+//! Month names, digits and separators come from Unicode's locale data (CLDR). These examples show what is read.
+//!
+//! - `$1,234.50`, `1 234,50 €`, `CHF 1'234.50`, `١٬٢٣٤٫٥٠`: 1234.5.
+//! - `$(48.20)`, `48.20-`, `−48.20`: -48.2.
+//! - `19%`, `19 kg`: 19. Units and currencies are neither converted nor compared. An unknown word counts as a unit, and
+//!   the command says so.
+//! - `$1.2M`, `1,2 Mio.`, `12万`: No vote, because it has a scale.
+//! - `12.5O`, `3 x 4.50`, `<5`, `1/2`: No vote.
+//! - `15. März 2024`, `March 15th, 2024`, `24年3月15日`: 2024-03-15.
+//! - `15/03/68`: 1968-03-15. A year of two digits is from 1950 to 2049.
+//! - `14:05`, `2:05 PM`, `14h05`, in a field of the format `time`: 14:05:00.
+//! - `March 2024`, `30/02/2024`, or a date in another calendar: No vote. An Ethiopian date passes for Gregorian, and so
+//!   may a Nepali or Taiwanese one without `--locale`.
 
 mod affixes;
 pub(super) mod chars;
@@ -195,7 +209,7 @@ impl SchemaField {
         self.limits.check(&value)
     }
 
-    /// What a text says in the place of a value, if it is such a word. A list may have a value such as `unknown`.
+    /// What a text says in place of a value, if it is such a word. A list may have a value such as `unknown`.
     pub(crate) fn read_placeholder(&self, text: &str) -> Option<Reading> {
         let is_list = self.items().is_some() && text.starts_with('[');
         if is_list || self.behaviour.lists(text) { None } else { read_placeholder(text, Some(self)) }

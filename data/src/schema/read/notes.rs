@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Years of two digits that are as likely of the other century, as in a date of birth or of expiry.
 const DOUBTFUL_YEARS: [std::ops::Range<u32>; 2] = [FIRST_SHORT_YEAR..1970, 2035..FIRST_SHORT_YEAR + 100];
 /// How many different phrases a note quotes.
-const MOST_PHRASES: usize = 5;
+const MAX_PHRASES: usize = 5;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Remark {
@@ -211,8 +211,8 @@ fn describe_phrases(texts: &[&str], reading: &str) -> Option<ColumnNote> {
         return None;
     }
     let phrases = BTreeSet::from_iter(texts);
-    let quoted = Vec::from_iter(phrases.iter().take(MOST_PHRASES).map(|phrase| quote(phrase))).join(", ");
-    let others = if phrases.len() > MOST_PHRASES { " and others" } else { "" };
+    let quoted = Vec::from_iter(phrases.iter().take(MAX_PHRASES).map(|phrase| quote(phrase))).join(", ");
+    let others = if phrases.len() > MAX_PHRASES { " and others" } else { "" };
     let values = count(texts.len() as u64, "value");
     Some(ColumnNote { text: format!("read {values} as {reading}: {quoted}{others}"), is_warning: false })
 }

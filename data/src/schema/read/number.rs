@@ -97,7 +97,7 @@ fn include_leading_mark(text: &str, first_digit: usize) -> usize {
     }
 }
 
-/// The digits with a point before any decimals, if `decimal` can be their decimal mark.
+/// The digits with a point before any decimals, if `decimal` can be their decimal separator.
 fn read_digits(digits: &str, decimal: char) -> Option<String> {
     let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
     let (whole, decimals) = digits.split_once([decimal, ARABIC_DECIMAL]).unwrap_or((digits, ""));

@@ -13,7 +13,7 @@ const LATE_WORDS: &str = "pm afternoon evening night tonight midnight nachmittag
 
 /// A text, parted at its time of day.
 pub(super) struct Timed {
-    /// The text with a space in the place of the time.
+    /// The text with a space in place of the time.
     pub rest: String,
     /// As `T10:30:00`, with any fraction and offset. `None` if the text has no time, or an impossible one.
     pub time: Option<String>,

@@ -1,4 +1,26 @@
-//! The words that stand in the place of a value. One list serves replies, voters' files and a person's labels. Pure.
+//! The words that stand in place of a value. One list serves replies, voters' files and a person's labels. Pure.
+//!
+//! A cell without a value is in one of three states.
+//!
+//! It is *absent* if it has `null`, `N/A` or words such as `not shown`. So is a voter's blank cell, and an optional
+//! field that a reply leaves out. That is a vote that the image lacks the field, or an abstention if the field cannot
+//! be absent. From a person, it is a label even if the schema requires the field.
+//!
+//! It has *failed* if its text is no value of the field, breaks a limit, or is a word such as `illegible`. A refusal,
+//! a truncated reply and an echo of the template have failed too. In a voter's file, so has a cell without a confidence
+//! in a line that has an `error`, and a blank without one if the file has confidences. Such a cell does not vote. If a
+//! person wrote it, the command stops and names the line, except that a word such as `illegible` just gives no label.
+//!
+//! It is *doubtful* if it is a number or a date with two meanings, in a column of unknown format. It gives way if
+//! another voter has one of its meanings. Otherwise it is a vote without a value, and if that wins, the cell stays
+//! blank and the review offers it first. From a person, it is refused with both meanings.
+//!
+//! In a text field, `Not detected` is a value, and the command names the phrases that it read as absent. `Error: …` is
+//! a value only if the field's name or description has a word such as `message`. A local model that scores the values
+//! of an `enum` always picks one of them.
+//!
+//! In the output, Quorum writes a decimal point, and reads one that you type in the same way. `[]` means no tags. To
+//! enter a text that looks like one of these words as your label, put `new:` before it, as in `new: None`.
 
 use super::chars::{is_in, list_words, normalize};
 use super::{Context, Reading, pattern};
@@ -22,7 +44,7 @@ const ERROR_NAMES: &str = "VALUE REF NUM NULL ERROR SPILL CALC DATA FIELD BLOCKE
                            GETAL LEEG ARG ADR LICZBA ZERO HODNOTA ODKAZ VERDI REFERENS REFERENCE OGILTIGT ARVO \
                            VIITTAUS LUKU SAYI HIV NULLA";
 
-/// What a text says in the place of a value of this field, or of a list of tags, if it is such a word.
+/// What a text says in place of a value of this field, or of a list of tags, if it is such a word.
 pub(in crate::schema) fn read_placeholder(text: &str, field: Option<&SchemaField>) -> Option<Reading> {
     let checked_field = field.filter(|field| field.rules.checks_surroundings);
     // As in `N/A (not shown)`.

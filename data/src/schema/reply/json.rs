@@ -10,7 +10,7 @@ use serde_json::{Number, Value};
 
 const DEEPEST: usize = 32;
 /// A reply is searched no further after so many opening braces that began no object.
-const MOST_FALSE_STARTS: usize = 64;
+const MAX_FALSE_STARTS: usize = 64;
 const NO_LIST: &str = "it is no whole list in JSON";
 const ELLIPSIS: &str = "...";
 /// A comment in a list that has one of these stands for items that the model did not write.
@@ -179,7 +179,7 @@ pub(super) fn find_objects(text: &str, rules: DataRules) -> Option<Vec<Node>> {
         let mut parser = Parser::new(rest, rules);
         let has_key = parser.read_key().is_some() && parser.take(':');
         let is_cut_off = !rest.contains('}') && rest.trim_start().starts_with(['"', '\'']);
-        if has_key || is_cut_off || false_starts > MOST_FALSE_STARTS {
+        if has_key || is_cut_off || false_starts > MAX_FALSE_STARTS {
             return None;
         }
     }

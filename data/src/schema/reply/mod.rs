@@ -21,7 +21,7 @@ const REMARK_KEYS: &str = "confidence score type title description currency page
                            reasoning explanation";
 /// Keys under which an answer may stand beside other entries. Under any other, it may be a line item.
 const WRAPPER_KEYS: &str = "answer data result results output response fields values arguments parameters input json";
-/// What templates have in the place of a value.
+/// What templates have in place of a value.
 const TYPE_NAMES: [&str; 9] = ["string", "str", "number", "integer", "float", "boolean", "...", "…", "YYYY-MM-DD"];
 const REPORTS_ERROR: &str = "it reports an error";
 

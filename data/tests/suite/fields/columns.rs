@@ -46,7 +46,7 @@ fn one_odd_cell_decides_nothing() {
 }
 
 #[test]
-fn a_few_slips_do_not_decide_a_long_column() {
+fn a_few_typos_do_not_decide_a_long_column() {
     let thousands = format!("{}12.50|7.50", "25.000|".repeat(10));
     assert!(read_first(number(), "", &[&thousands]).values.starts_with("?|"));
     let early_days = format!("{}18/09/2024|13/01/2024", "03/04/2024|".repeat(40));

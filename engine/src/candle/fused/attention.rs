@@ -16,7 +16,7 @@ const SCORES: usize = TILE + 1;
 pub const LONGEST: usize = 128;
 
 /// For each of `n` rows: the keys it sees, those of its pack's prefix and those of its own run, and the rows that see
-/// it at most: `[n, 6]`, three stretches from … to. Rows outside all packs see nothing.
+/// it at most: `[n, 6]`, three ranges from … to. Rows outside all packs see nothing.
 pub fn spans(packs: &[PackRows], n: usize, causal: bool, device: &Device) -> Result<Tensor> {
     let mut spans = vec![0u32; n * 6];
     for pack in packs {
@@ -25,8 +25,8 @@ pub fn spans(packs: &[PackRows], n: usize, causal: bool, device: &Device) -> Res
             for row in run.start..(run.start + run.len).min(n) {
                 let own = if causal { row + 1 } else { run.start + run.len };
                 let seen_from = if causal { row } else { run.start };
-                let stretches = [before.start, before.start + before.len, run.start, own, seen_from, seen_to];
-                spans[row * 6..row * 6 + 6].copy_from_slice(&stretches.map(|x| x as u32));
+                let ranges = [before.start, before.start + before.len, run.start, own, seen_from, seen_to];
+                spans[row * 6..row * 6 + 6].copy_from_slice(&ranges.map(|x| x as u32));
             }
         };
         let ends = pack.branches.iter().chain(&pack.prefix).map(|run| run.start + run.len);

@@ -1,6 +1,9 @@
 //! Matrix products in 8 bits, for frozen vision towers. Each block of 64 products is summed exactly in integers, and
 //! the blocks' sums are scaled and added in rising order. So, as in `gemm.rs`, no bit depends on other rows, on threads
 //! or on the instruction set.
+//!
+//! The AVX2 kernel is tested on hardware, and the AVX-512 and ARM kernels under emulation. The AVX-VNNI kernel is
+//! untested.
 
 mod attention;
 mod lanes;

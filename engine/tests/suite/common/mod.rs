@@ -194,7 +194,7 @@ pub fn objective(i: usize, s: &PackScores) -> Vec<Vec<f32>> {
 /// Responses that begin alike: forks of forks, within and beyond a tile of attention, one twice, one that is another's
 /// beginning, an empty one.
 pub fn forking() -> Vec<Vec<u32>> {
-    let stretch = |&(first, len): &(u32, u32)| (0..len).map(move |i| 10 + (first + 7 * i) % 200);
+    let range = |&(first, len): &(u32, u32)| (0..len).map(move |i| 10 + (first + 7 * i) % 200);
     let responses: [&[(u32, u32)]; 9] = [
         &[(0, 70)],
         &[(0, 5), (1, 60)],
@@ -206,7 +206,7 @@ pub fn forking() -> Vec<Vec<u32>> {
         &[(0, 1), (4, 1)],
         &[(3, 9), (5, 1), (6, 2)],
     ];
-    responses.map(|stretches| stretches.iter().flat_map(stretch).collect()).into()
+    responses.map(|ranges| ranges.iter().flat_map(range).collect()).into()
 }
 
 /// Bits of all numbers, for exact comparison.

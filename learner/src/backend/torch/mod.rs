@@ -205,7 +205,7 @@ impl Backend for Torch {
         self.python.call("follow", json!({"copy": teacher, "rate": rate}))
     }
 
-    fn seal(&mut self, mut cx: Context<'_>) -> Result<String, LearnerError> {
+    fn prepare_to_publish(&mut self, mut cx: Context<'_>) -> Result<String, LearnerError> {
         let is_finite: bool = self.python.call("is_finite", json!({}))?;
         if cx.group.any("weights that are not finite", !is_finite)? {
             return Err(cx.not_finite_error());

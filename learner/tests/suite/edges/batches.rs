@@ -58,7 +58,7 @@ fn a_doubtful_majority_is_not_reinforced_and_one_that_needs_no_image_counts_less
 }
 
 #[test]
-fn where_a_teacher_pays_its_doubt_counts_and_not_the_groups() {
+fn where_a_teacher_votes_its_doubt_counts_and_not_the_groups() {
     let learned = |doubted: &[u32]| {
         let head = v1::BatchHead { items: 1, doubted: doubted.into(), ..Default::default() };
         let config = config("objective.scale_advantages=false teacher.samples=8 objective.negative_below=0.8");

@@ -46,7 +46,7 @@ pub fn hang() {
     }
 }
 
-/// Stretches of device memory that were given back in this process so far.
+/// Blocks of device memory that were given back in this process so far.
 pub fn frees() -> i32 {
     // SAFETY: the fake's function takes nothing and returns an int.
     unsafe {

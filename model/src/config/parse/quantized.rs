@@ -22,7 +22,7 @@ pub(super) fn refuse(c: &Object) -> Result<(), ModelError> {
              save_pretrained(DIR), or take the checkpoint in bf16 it was made of"
         }
         _ => {
-            "take the checkpoint in bf16, f16 or f32 that it was made of (usually the same name without the ending \
+            "take the checkpoint in bf16, f16 or f32 that it was made of (usually the same name without the suffix \
              -GPTQ, -AWQ, -FP8, -bnb-4bit, …); of quantised weights only GGUF files of text models are read, by \
              `quorum import`"
         }

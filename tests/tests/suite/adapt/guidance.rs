@@ -1,4 +1,4 @@
-//! Stages, slips, recommended commands and the tutorials' samples.
+//! Stages, typos, recommended commands and the tutorials' samples.
 
 use super::{LIMIT, Project};
 use quorum_tests::repository;
@@ -50,7 +50,7 @@ fn data_needs_no_flag() {
 }
 
 #[test]
-fn a_slip_gets_the_right_form() {
+fn a_typo_gets_the_right_form() {
     let project = Project::new();
     for (line, expected) in [
         ("train --epochs 3", "--set run.epochs="),

@@ -70,6 +70,6 @@ fn the_manuals_table_is_what_plan_fits() {
         }
         table += "\n";
     }
-    let manual = fs::read_to_string(repository().join("docs/gpu.md")).unwrap();
-    assert!(manual.contains(&table), "docs/gpu.md should have:\n{table}");
+    let manual = fs::read_to_string(repository().join("docs/clusters/gpus.md")).unwrap();
+    assert!(manual.contains(&table), "docs/clusters/gpus.md should have:\n{table}");
 }

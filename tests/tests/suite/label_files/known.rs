@@ -5,7 +5,7 @@ use super::{Folder, assert_says};
 const KNOWN: &str = "--voter model.csv --known-labels mine.csv";
 
 #[test]
-fn a_slip_is_refused_with_and_without_a_list_until_it_is_asked_for() {
+fn a_typo_is_refused_with_and_without_a_list_until_it_is_asked_for() {
     let folder = Folder::new(&["lime"; 2]);
     for flags in [KNOWN.to_owned(), format!("{KNOWN} --choices fruit.txt")] {
         for word in ["lmie", "ok"] {

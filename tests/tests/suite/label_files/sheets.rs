@@ -76,7 +76,7 @@ fn another_word_confirms_where_ok_is_an_answer() {
 }
 
 #[test]
-fn a_mark_or_a_slip_saves_nothing() {
+fn a_remark_or_a_typo_saves_nothing() {
     let folder = Folder::with_sheet(&["lime"; 2]);
     for word in ["yes", "✓", "1", "okk", "lmie"] {
         assert_says(&folder.answer("a.csv", &["ok", word]).unwrap_err(), "did you mean");

@@ -1,4 +1,4 @@
-//! `miniature`: the data sets of docs/results.md, which are other questions about the bundled images.
+//! `miniature`: the data sets of bench/README.md, which are other questions about the bundled images.
 //! Training, validation and test sets share no image.
 
 mod skills;

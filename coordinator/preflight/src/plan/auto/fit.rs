@@ -25,7 +25,7 @@ const SERVER_RAM: u64 = 3 << 30;
 const LORA_RANK: u32 = 16;
 const LORA_RATE_FACTOR: f64 = 10.0;
 /// A rate from this one up is taken to suit adapters already.
-const LEAST_LORA_RATE: f64 = 9e-6;
+const MIN_LORA_RATE: f64 = 9e-6;
 /// The prompts per step of an alternative, if the images of a whole step do not fit in RAM.
 const SMALL_STEP: u32 = 32;
 /// The prompt limit of an alternative with smaller images.
@@ -275,7 +275,7 @@ fn list_lora_settings(config: &RunConfig) -> Vec<String> {
     if !config.train.freeze.is_empty() {
         settings.push("train.freeze=[]".to_owned());
     }
-    if f64::from(config.optim.learning_rate) < LEAST_LORA_RATE {
+    if f64::from(config.optim.learning_rate) < MIN_LORA_RATE {
         settings.push(format!("optim.learning_rate={:.0e}", f64::from(config.optim.learning_rate) * LORA_RATE_FACTOR));
     }
     settings

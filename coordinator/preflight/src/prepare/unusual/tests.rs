@@ -98,7 +98,7 @@ fn what_is_asked_for_must_be_what_is_read() {
 
 #[test]
 fn a_program_that_is_not_asked_is_named() {
-    let idle = line(|c| c.config.rollout.reward_command = "./pay".into());
+    let idle = line(|c| c.config.rollout.reward_command = "./reward".into());
     assert!(idle.contains("rollout.reward is \"majority\"") && idle.contains("\"command\""), "{idle}");
 }
 

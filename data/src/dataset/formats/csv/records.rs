@@ -8,7 +8,7 @@ use csv::{ByteRecord, Reader, ReaderBuilder};
 use std::io::{self, BufReader, Chain, Read};
 
 /// A longer row makes the whole file unreadable, unless the limit on rows is higher.
-const MOST_HELD: u64 = 128 << 20;
+const MAX_HELD: u64 = 128 << 20;
 /// Appended to the file: only a cell that is never closed takes in both.
 const END: &[u8] = b"\n\n";
 
@@ -58,7 +58,7 @@ pub(super) struct Records<'a> {
 impl<'a> Records<'a> {
     pub fn new(text: &'a TextFile, dialect: Dialect, at: Position) -> io::Result<Self> {
         let tee =
-            Tee { from: text.reader(at.offset)?.chain(END), buffered: Vec::new(), most: dialect.max.max(MOST_HELD) };
+            Tee { from: text.reader(at.offset)?.chain(END), buffered: Vec::new(), most: dialect.max.max(MAX_HELD) };
         let reader =
             ReaderBuilder::new().has_headers(false).flexible(true).delimiter(dialect.delimiter).from_reader(tee);
         Ok(Self { text, length: text.file()?.metadata()?.len(), dialect, reader, at, after_return: false })

@@ -1,9 +1,9 @@
 //! A document is a row, and its pages are its images.
 
-mod drawing;
 mod line_items;
 mod on_demand;
 mod pdf;
+mod rendering;
 mod student;
 mod tool_output;
 
@@ -129,7 +129,7 @@ fn another_renderer_and_another_name_lose_no_reply_and_no_correction() {
     office.label("docs --to out.csv");
     fs::write(project.at("out.csv"), project.read("out.csv").replace(",123,", ",mine,")).unwrap();
     let mut pages = list_files(project.at("cache/pages"));
-    pages.retain(|file| file.extension().is_some_and(|ending| ending == "image"));
+    pages.retain(|file| file.extension().is_some_and(|extension| extension == "image"));
     assert_eq!(pages.len(), office.take_received().len());
     for page in pages {
         fs::copy(project.at("0.png"), page).unwrap();
@@ -198,7 +198,7 @@ fn a_full_context_is_reported_with_its_remedies() {
 }
 
 #[test]
-fn a_killed_run_on_documents_ends_with_the_same_weights_although_its_pages_are_drawn_again() {
+fn a_killed_run_on_documents_ends_with_the_same_weights_although_its_pages_are_rendered_again() {
     let office = Office::new();
     let project = &office.project;
     for first in 1..5 {

@@ -1,6 +1,6 @@
-//! Files vote on documents without their pages, which are drawn only for a model or a person.
+//! Files vote on documents without their pages, which are rendered only for a model or a person.
 
-use super::drawing::{read_fixture, write_chinese};
+use super::rendering::{read_fixture, write_chinese};
 use super::{Office, list_files};
 use crate::review_page::Page;
 use serde_json::json;
@@ -8,7 +8,7 @@ use std::fs;
 
 const BY_FILE: &str = "label docs --schema schema.json --voter ocr.csv";
 
-/// Only `a.pdf` and `b.pdf` can be drawn, and `ocr.csv` has an answer for every document.
+/// Only `a.pdf` and `b.pdf` can be rendered, and `ocr.csv` has an answer for every document.
 fn make_office() -> Office {
     let office = Office::with_two_documents();
     office.add("chinese.pdf", write_chinese(0));
@@ -17,13 +17,13 @@ fn make_office() -> Office {
     office
 }
 
-fn count_drawn_pages(office: &Office) -> usize {
+fn count_rendered_pages(office: &Office) -> usize {
     let files = list_files(office.project.at("cache/pages"));
     files.iter().filter(|file| file.extension().is_some_and(|extension| extension == "image")).count()
 }
 
 #[test]
-fn files_vote_on_every_document_and_no_page_is_drawn() {
+fn files_vote_on_every_document_and_no_page_is_rendered() {
     let office = make_office();
     let said = office.project.output_of(&format!("{BY_FILE} --to out.jsonl"));
     assert!(
@@ -34,11 +34,11 @@ fn files_vote_on_every_document_and_no_page_is_drawn() {
     assert_eq!(office.read("out.jsonl"), labels);
     office.project.output_of("export out.jsonl --to export.jsonl");
     assert_eq!(office.read("export.jsonl"), labels);
-    assert_eq!(count_drawn_pages(&office), 0);
+    assert_eq!(count_rendered_pages(&office), 0);
 }
 
 #[test]
-fn a_person_can_label_what_cannot_be_drawn() {
+fn a_person_can_label_what_cannot_be_rendered() {
     let project = make_office().project;
     fs::write(project.at("data.csv"), "image,mine\ndocs/a.pdf,\ndocs/locked.pdf,9\n").unwrap();
     let label = "label data.csv --question Grey? --voter ocr.csv#greys";
@@ -50,7 +50,7 @@ fn a_person_can_label_what_cannot_be_drawn() {
 }
 
 #[test]
-fn a_model_beside_a_file_abstains_on_what_cannot_be_drawn() {
+fn a_model_beside_a_file_abstains_on_what_cannot_be_rendered() {
     let office = make_office();
     let said = office.label("docs --voter ocr.csv --to out.jsonl");
     assert!(said.contains("answered 2 of 4") && said.contains("font `STSong-Light`"), "{said}");
@@ -65,7 +65,7 @@ fn a_model_beside_a_file_abstains_on_what_cannot_be_drawn() {
 }
 
 #[test]
-fn the_review_draws_a_page_when_it_is_shown_or_says_why_it_cannot() {
+fn the_review_renders_a_page_when_it_is_shown_or_says_why_it_cannot() {
     let office = make_office();
     office.project.output_of(&format!("{BY_FILE} --to out.jsonl"));
     let page = Page::start(&mut office.project.command("review out.jsonl"));

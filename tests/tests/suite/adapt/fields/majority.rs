@@ -84,8 +84,8 @@ fn a_sheet_with_only_corrections_changes_no_other_row() {
     let kinds = ["apple", "pear", "plum", "kiwi", "lime", "date"];
     let project = project_with(640, json!({"kind": {"enum": kinds}}));
     for (voter, skill) in [("a.jsonl", 0.84), ("b.jsonl", 0.79), ("c.jsonl", 0.72)] {
-        let slip = |row| if draw(voter, 0, row) < skill { 0 } else { 1 + (5.0 * draw(voter, 1, row)) as usize };
-        write_rows(&project, voter, 0..640, |row| json!({"kind": kinds[(row + slip(row)) % 6]}));
+        let typo = |row| if draw(voter, 0, row) < skill { 0 } else { 1 + (5.0 * draw(voter, 1, row)) as usize };
+        write_rows(&project, voter, 0..640, |row| json!({"kind": kinds[(row + typo(row)) % 6]}));
     }
     project.output_of(&format!("{LABEL} {THREE} --to out.jsonl"));
     let count_errors = || count_wrong(&project, "out.jsonl", "kind", |row| json!(kinds[row % 6]));
@@ -111,9 +111,9 @@ fn a_sheet_with_only_corrections_changes_no_other_row() {
 /// Each of two voters reads one field rightly, and errs on every other row of the other.
 fn label_with_specialists(more: &str) -> (Project, String) {
     let project = project_with(100, json!({"shop": {"type": "string"}, "total": {"type": "integer"}}));
-    let slip = |row: usize| 1000 * (row % 2);
-    write_rows(&project, "a.jsonl", 0..100, |row| json!({"shop": format!("S{row}"), "total": row + slip(row)}));
-    write_rows(&project, "b.jsonl", 0..100, |row| json!({"shop": format!("S{}", row + slip(row)), "total": row}));
+    let typo = |row: usize| 1000 * (row % 2);
+    write_rows(&project, "a.jsonl", 0..100, |row| json!({"shop": format!("S{row}"), "total": row + typo(row)}));
+    write_rows(&project, "b.jsonl", 0..100, |row| json!({"shop": format!("S{}", row + typo(row)), "total": row}));
     let said = project.output_of(&format!("{LABEL} {PAIR} --to out.csv {more}"));
     (project, said)
 }
@@ -147,7 +147,7 @@ fn the_review_lists_what_a_decision_changed_and_grades_the_voters() {
     let (project, _) = label_with_specialists("--runner-up");
     let page = Page::start(&mut project.command("review out.csv --random 1"));
     let mut state = page.state();
-    let mut mended = 0;
+    let mut fixed = 0;
     for _ in 0..80 {
         let shown = &state["row"];
         let row = shown["name"].as_str().unwrap()[..3].parse().unwrap();
@@ -156,12 +156,12 @@ fn the_review_lists_what_a_decision_changed_and_grades_the_voters() {
         state = page.post(json!({"action": "label", "item": shown["item"], "answer": answer}));
         let changed = state["changed"]["labels"].as_array().unwrap();
         assert_eq!(state["changed"]["count"], changed.len());
-        mended += changed
+        fixed += changed
             .iter()
             .filter(|one| one["from"].as_str().unwrap().len() > one["to"].as_str().unwrap().len())
             .count();
     }
-    assert!(mended > 15, "{mended}");
+    assert!(fixed > 15, "{fixed}");
     let [shop, total] = [0, 1].map(|field| &state["spot_checks"][field]);
     assert_eq!(shop["checked"].as_u64().unwrap() + total["checked"].as_u64().unwrap(), 80);
     assert_eq!(

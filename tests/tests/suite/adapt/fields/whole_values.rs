@@ -203,7 +203,7 @@ fn a_yes_is_no_list_of_tags_and_no_text_in_a_sheet() {
     project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
     project.output_of("review out.csv --csv sheet.csv");
     edit(&project, "sheet.csv", &[("Acme,,,", "Acme,,yes,")]);
-    project.refuses("review out.csv --csv sheet.csv", "looks like a mark");
+    project.refuses("review out.csv --csv sheet.csv", "looks like a remark");
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn a_changed_folder_costs_only_the_new_photograph_and_a_changed_model_all() {
 fn unfinished_work_outlasts_a_changed_folder() {
     let project = Project::shop(6);
     let label = format!("{SIGLIP} --voter clip --data photos");
-    // A file in the place of its directory fails the second voter.
+    // A file in place of its directory fails the second voter.
     fs::create_dir(project.at("out.csv.work")).unwrap();
     project.put("out.csv.work/label.lock", "");
     project.put("out.csv.work/voter-2", "");

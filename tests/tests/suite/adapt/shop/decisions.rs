@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::fs;
 
 #[test]
-fn buttons_and_typed_answers_are_saved_as_they_are_and_a_slip_is_asked_about() {
+fn buttons_and_typed_answers_are_saved_as_they_are_and_a_typo_is_asked_about() {
     let project = Project::shop(6);
     project.vote(&["B"]);
     project.put("data.yaml", "names: ['1', '2', 'B', 'glass', 'lime']\n");
@@ -14,12 +14,12 @@ fn buttons_and_typed_answers_are_saved_as_they_are_and_a_slip_is_asked_about() {
     project.output_of(&format!("{label} --to out.csv"));
     let page = Page::open(&project, "out.csv");
     page.pick("0.png", "1").pick("1.png", "B-").pick("2.png", "glasses").pick("3.png", "LIME");
-    let mut slip = json!({"action": "label", "item": page.items()["4.png"], "answer": "lmie", "picked": true});
-    assert!(page.refusal(slip.clone()).contains("did you mean `lime`"));
-    assert_eq!(page.post(json!({"action": "check", "item": slip["item"], "answer": "lmie"}))["meant"], "lime");
-    assert_eq!(page.post(json!({"action": "check", "item": slip["item"], "answer": "limes"}))["meant"], "lime");
-    slip["confirmed"] = true.into();
-    page.post(slip);
+    let mut typo = json!({"action": "label", "item": page.items()["4.png"], "answer": "lmie", "picked": true});
+    assert!(page.refusal(typo.clone()).contains("did you mean `lime`"));
+    assert_eq!(page.post(json!({"action": "check", "item": typo["item"], "answer": "lmie"}))["meant"], "lime");
+    assert_eq!(page.post(json!({"action": "check", "item": typo["item"], "answer": "limes"}))["meant"], "lime");
+    typo["confirmed"] = true.into();
+    page.post(typo);
     page.finish();
     assert_eq!(project.decided("out.csv"), ["0=1", "1=B-", "2=glasses", "3=lime", "4=lmie"]);
     project.output_of(&format!("{label} --known-labels out.csv --to again.csv"));

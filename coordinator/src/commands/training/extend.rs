@@ -1,0 +1,169 @@
+//! `quorum extend`: adds steps to a run in place, and resumes it if `--workers` is given.
+
+use crate::options::RunOptions;
+use crate::runs::runtime::start_single_threaded_runtime;
+use anyhow::{Context, anyhow, ensure};
+use clap::Args;
+use quorum_cluster::logging;
+use quorum_core::config::{self, RunConfig, Schedule};
+use quorum_core::shell;
+use quorum_core::text::count;
+use quorum_preflight::prepare::resume;
+use quorum_store::ledger::{Ledger, Write};
+use quorum_store::rundir::{CONFIG, REPORT, RunDir};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+#[derive(Debug, Clone, Args)]
+pub struct ExtendOptions {
+    /// Directory of a stopped or finished run.
+    #[arg(value_name = "RUN_DIR")]
+    pub run_dir: PathBuf,
+    /// New total number of steps.
+    #[arg(long, value_name = "N")]
+    pub steps: u64,
+    /// Resume at once with this many local workers. By default, the command to resume is only printed.
+    #[arg(long, value_name = "N")]
+    pub workers: Option<u32>,
+}
+
+pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<ExitCode> {
+    let dir = &options.run_dir;
+    let runtime = start_single_threaded_runtime()?;
+    let longer = runtime.block_on(extend_run(dir, options.steps))?;
+    drop(runtime);
+    logging::notify(&describe_extension(dir, &longer));
+
+    match options.workers.unwrap_or(run.workers) {
+        0 => {
+            logging::notify(&format!("resume with: quorum resume {}", shell::path(dir)));
+            Ok(ExitCode::SUCCESS)
+        }
+        workers => super::train::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),
+    }
+}
+
+/// Writes the extended configuration to the ledger, which is authoritative, then to its file.
+/// If interrupted in between, the same command finishes it.
+async fn extend_run(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
+    let run_dir = RunDir::open(dir)?;
+    resume::behind(&resume::stored(dir)?)?;
+    let meta = Ledger::inspect(&run_dir.ledger())?.meta;
+    let stored = meta
+        .get("config")
+        .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
+    let ledger_config = config::from_toml(stored, "the ledger")?;
+
+    let file = dir.join(CONFIG);
+    let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+    // Start from the file, whose paths and addresses may be newer than the ledger's.
+    let mut file_config = config::from_toml(&text, &file.display().to_string())?;
+
+    let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
+    check_voters_cover_data(&ledger_config, rows, dir)?;
+
+    let is_ledger_extended = ledger_config.run.steps == steps && file_config.run.steps < steps;
+    let longer = if is_ledger_extended { ledger_config.clone() } else { extend_config(&ledger_config, steps, dir)? };
+    file_config.run.steps = longer.run.steps;
+    file_config.run.extended_from = longer.run.extended_from.clone();
+    let new_text = config::to_toml(&file_config)?;
+    config::from_toml(&new_text, "the longer run")?;
+
+    if !is_ledger_extended {
+        let (ledger, _) = Ledger::open(&run_dir.ledger())?;
+        let writes = vec![
+            Write::Meta { key: "config", value: config::to_toml(&longer)? },
+            Write::Meta { key: "config_digest", value: config::digest(&longer) },
+        ];
+        ledger.commit(writes).await?;
+    }
+    run_dir.write(CONFIG, &new_text)?;
+
+    let previous_steps = match ledger_config.run.extended_from.last() {
+        Some(&previous) if is_ledger_extended => previous,
+        _ => ledger_config.run.steps,
+    };
+    rename_final_evaluation(dir, previous_steps)?;
+    run_dir.remove(REPORT);
+    Ok(longer)
+}
+
+/// Fails if the run has voters, and they have not answered all `rows` of the training data.
+fn check_voters_cover_data(config: &RunConfig, rows: u64, dir: &Path) -> anyhow::Result<()> {
+    ensure!(
+        !config.teacher.has_voters() || config.run.steps * u64::from(config.rollout.prompts_per_step) >= rows,
+        "the voters of {0} answered only the rows of its steps; start a longer run, with --set teacher.run={0} to \
+         reuse their answers",
+        shell::path(dir)
+    );
+    Ok(())
+}
+
+/// Names the final evaluation after its step, which is no longer the last.
+fn rename_final_evaluation(dir: &Path, step: u64) -> anyhow::Result<()> {
+    let file = dir.join("eval-after.jsonl");
+    if file.is_file() {
+        std::fs::rename(&file, dir.join(format!("eval-{step}.jsonl"))).with_context(|| file.display().to_string())?;
+    }
+    Ok(())
+}
+
+/// Returns the extended configuration. Fails unless `steps` exceeds the current number.
+fn extend_config(config: &RunConfig, steps: u64, dir: &Path) -> anyhow::Result<RunConfig> {
+    let current_steps = config.run.steps;
+    ensure!(
+        steps > current_steps,
+        "run {} already has {}; give more with --steps N, N > {current_steps}",
+        dir.display(),
+        count(current_steps, "step")
+    );
+    Ok(config.extended(steps))
+}
+
+/// Describes the extension and its effect on the learning rate.
+fn describe_extension(dir: &Path, longer: &RunConfig) -> String {
+    let steps = longer.run.steps;
+    let last = longer.run.extended_from.last().copied().unwrap_or(0);
+    let rate = match longer.optim.schedule {
+        Schedule::Constant if longer.teacher.final_rate > 0.0 => {
+            format!("the learning rate is constant, but teacher.rate rises to that of a run of {steps} steps")
+        }
+        Schedule::Constant => {
+            "the learning rate is constant: the result is the same as if the run had started with this length"
+                .to_owned()
+        }
+        schedule => format!(
+            "with optim.schedule = \"{}\" the learning rate of step {} is that of a run of {steps} steps: it rises \
+             there, and the end is not that of a run of {steps} steps from the start",
+            format!("{schedule:?}").to_lowercase(),
+            last + 1
+        ),
+    };
+    format!("run {} extended from step {last} to step {steps}; {rate}", dir.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_extending_does_to_the_learning_rate_is_said() {
+        let describe = |schedule: &str| {
+            let config = config::load(None, &["run.steps=4".into(), format!("optim.schedule={schedule}")]).unwrap();
+            describe_extension(Path::new("runs/x"), &extend_config(&config, 9, Path::new("runs/x")).unwrap())
+        };
+        assert!(
+            describe("constant").contains("from step 4 to step 9; the learning rate is constant"),
+            "{}",
+            describe("constant")
+        );
+        assert!(
+            describe("cosine").contains("\"cosine\" the learning rate of step 5 is that of a run of 9 steps"),
+            "{}",
+            describe("cosine")
+        );
+        let config = config::load(None, &["run.steps=4".into()]).unwrap();
+        let e = extend_config(&config, 4, Path::new("runs/x")).unwrap_err().to_string();
+        assert!(e.contains("already has 4 steps") && e.contains("--steps"), "{e}");
+    }
+}
