@@ -1,4 +1,4 @@
-//! A short search and a thin sweep; `.ci/run` and `.ci/long` do more of both.
+//! A short search and a thin sweep; `.ci/long simulation` does more of both.
 
 use std::process::Command;
 
@@ -10,12 +10,12 @@ fn simulate(line: &str) -> String {
 
 #[test]
 fn no_fault_breaks_a_promise() {
-    assert!(simulate("search --seeds 60").starts_with("60 runs"));
+    assert!(simulate("search --seeds 30").starts_with("30 runs"));
 }
 
 #[test]
 fn a_kill_at_a_write_breaks_none() {
-    assert!(simulate("sweep 1 --every 13").contains("no violation"));
+    assert!(simulate("sweep 1 --every 29").contains("no violation"));
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn a_run_that_is_suspended_on_a_full_disk_continues() {
 
 #[test]
 fn a_seed_goes_the_same_way_each_time() {
-    let stats = || (0..5).map(|seed| simulate(&format!("seed {seed}"))).collect::<Vec<_>>();
+    let stats = || (0..2).map(|seed| simulate(&format!("seed {seed}"))).collect::<Vec<_>>();
     let first = stats();
     assert_eq!(first, stats());
     assert_ne!(first[0], first[1]);

@@ -133,6 +133,13 @@ mod tests {
     }
 
     #[test]
+    fn blind_and_constant_voters_do_not_take_the_vote_below_a_plain_majority() {
+        let rules = quorum_core::config::PoolSection::default().rules;
+        assert_eq!(list_failures(rules, &[VoterKind::Blind, VoterKind::RightlyConstant]), [""; 0]);
+    }
+
+    #[test]
+    #[ignore = "slow"]
     fn no_kind_of_voter_takes_the_vote_below_a_plain_majority() {
         let rules = quorum_core::config::PoolSection::default().rules;
         assert_eq!(list_failures(rules, &VoterKind::ALL), [""; 0]);

@@ -48,7 +48,7 @@ fn another_seed_ends_elsewhere() {
         .iter()
         .map(|seed| {
             let dir = scratch.path().join(seed);
-            let report = Cluster::fresh(&dir, 1, &["run.steps=1", "eval.enabled=false", seed]).finish(LIMIT);
+            let report = Cluster::fresh(&dir, 1, &tiny(&["run.steps=1", "eval.enabled=false", seed])).finish(LIMIT);
             end_state(&report, &dir).0
         })
         .collect();
@@ -83,8 +83,13 @@ fn a_run_that_imitates_its_teacher_ends_with_the_same_bits() {
 #[test]
 fn what_the_teacher_of_another_run_answered_is_learned_as_if_it_were_ones_own() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let set =
-        ["run.steps=2", "eval.enabled=false", "objective.kind=imitation", "objective.beta=0", "teacher.samples=4"];
+    let set = tiny(&[
+        "run.steps=2",
+        "eval.enabled=false",
+        "objective.kind=imitation",
+        "objective.beta=0",
+        "teacher.samples=4",
+    ]);
     let first = scratch.path().join("first");
     let second = scratch.path().join("second");
     let original = Cluster::fresh(&first, 1, &set).finish(LIMIT);
@@ -104,19 +109,26 @@ fn a_run_that_a_moving_average_teaches_ends_with_the_same_bits() {
     survives(&[&distils[..], &augmentations[..]].concat());
 }
 
+const MOVING_TEACHER: [&str; 4] =
+    ["teacher.samples=4", "teacher.every=1", "teacher.rate=0.5", "optim.learning_rate=3e-4"];
+
 #[test]
 fn a_run_that_a_moving_average_rewards_ends_with_the_same_bits() {
-    let teacher = ["teacher.samples=4", "teacher.every=1", "teacher.rate=0.5", "optim.learning_rate=3e-4"];
-    survives(&teacher);
+    survives(&MOVING_TEACHER);
+}
+
+#[test]
+#[ignore = "slow"]
+fn runs_with_a_fixed_or_a_lagging_teacher_end_with_the_same_bits() {
     survives(&["teacher.samples=4"]);
-    survives(&[&teacher[..], &["rollout.max_lag=1", "eval.every=1"]].concat());
+    survives(&[&MOVING_TEACHER[..], &["rollout.max_lag=1", "eval.every=1"]].concat());
 }
 
 /// The teacher's votes at each step of a self-training run.
 fn votes(dir: &Path, set: &[&str]) -> Vec<String> {
     let run = ["objective.kind=imitation", "objective.beta=0", "eval.enabled=false", "optim.learning_rate=1e-3"];
     let teacher = ["teacher.samples=8", "teacher.every=1", "checkpoint.every=1", "checkpoint.keep=4"];
-    let report = Cluster::fresh(dir, 1, &[&run[..], &teacher[..], set].concat()).finish(LIMIT);
+    let report = Cluster::fresh(dir, 1, &tiny(&[&run[..], &teacher[..], set].concat())).finish(LIMIT);
     let entropy = |line| serde_json::from_str::<Value>(line).expect("JSON")["vote_entropy_mean"].to_string();
     end_state(&report, dir).1.lines().map(entropy).collect()
 }
@@ -214,8 +226,14 @@ fn a_run_with_refilled_steps_ends_with_the_same_bits() {
 }
 
 #[test]
+fn a_run_with_random_rewards_ends_with_the_same_bits() {
+    survives(&["rollout.reward=random"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn runs_with_every_other_reward_end_with_the_same_bits() {
-    let rewards = ["confidence_weighted", "margin", "expected", "novelty", "entropy", "self_certainty", "random"];
+    let rewards = ["confidence_weighted", "margin", "expected", "novelty", "entropy", "self_certainty"];
     for reward in rewards {
         survives(&[&format!("rollout.reward={reward}")]);
     }

@@ -2,7 +2,7 @@
 //! whatever the number of workers and whoever was killed, and no difference between the log-probs of workers and
 //! learner.
 
-use quorum_tests::Cluster;
+use quorum_tests::{Cluster, tiny};
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
@@ -24,9 +24,9 @@ fn run(scratch: &Path, name: &str, workers: u32, sets: &[&str]) -> (String, Stri
 #[test]
 fn adapters_learn_and_survive_any_kill() {
     let scratch = tempfile::tempdir().unwrap();
-    let reference = run(scratch.path(), "lora", 1, &LORA);
+    let reference = run(scratch.path(), "lora", 1, &tiny(&LORA));
     let dir = scratch.path().join("killed");
-    let report = Cluster::killed_three_ways(&dir, &LORA, LIMIT);
+    let report = Cluster::killed_three_ways(&dir, &tiny(&LORA), LIMIT);
     assert_eq!(digest(&report), reference.0, "killed and resumed, the run ends elsewhere");
     assert_eq!(std::fs::read_to_string(dir.join("metrics.jsonl")).unwrap(), reference.1);
     let checkpoint = dir.join("checkpoints/step-000004");
@@ -42,11 +42,12 @@ fn frozen_parts_bf16_and_threads_inside_products_keep_the_promise() {
     let bf16 = ["train.precision=bf16", "train.checkpointing=true", "run.steps=2", "eval.enabled=false"];
     let lanes = ["learner.lanes=1", "train.freeze=[\"vision\"]", "run.steps=2", "eval.enabled=false"];
     let mut ends = Vec::new();
-    for (name, sets) in [("freeze", &freeze[..]), ("bf16", &bf16)] {
+    for (name, sets) in [("freeze", &tiny(&freeze)), ("bf16", &tiny(&bf16))] {
         let one = run(scratch.path(), name, 1, sets);
         assert!(run(scratch.path(), name, 2, sets) == one, "{name}: two workers end elsewhere than one");
         ends.push(one.0);
     }
+    // The tiny model's products are too small to be split among threads.
     let one = run(scratch.path(), "lanes-threads", 1, &lanes);
     let single = ["learner.threads=1"].iter().chain(&lanes).copied().collect::<Vec<_>>();
     assert!(run(scratch.path(), "lanes-single", 1, &single) == one, "threads inside a product change a bit");
@@ -59,7 +60,7 @@ fn frozen_parts_bf16_and_threads_inside_products_keep_the_promise() {
 #[test]
 fn image_bounds_reach_workers_and_learner_alike() {
     let scratch = tempfile::tempdir().unwrap();
-    let sets = ["run.steps=2", "eval.enabled=false"];
+    let sets = tiny(&["run.steps=2", "eval.enabled=false"]);
     let larger = [&sets[..], &["data.min_pixels=12544", "data.max_pixels=25088"]].concat();
     let plain = run(scratch.path(), "plain", 1, &sets);
     // A worker and a learner that saw images of other sizes would differ in every log-prob, which `run` refuses.

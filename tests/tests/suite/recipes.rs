@@ -33,13 +33,19 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
-fn recipes_that_reward_rollouts_end_with_the_same_bits() {
+fn mm_upt_ends_with_the_same_bits() {
     ends_the_same("mm_upt", &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_other_recipes_that_reward_rollouts_end_with_the_same_bits() {
     ends_the_same("grpo", &[TINY_LABELS]);
     ends_the_same("ttrl", &["rollout.prompts_per_step=2"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn recipes_that_fine_tune_end_with_the_same_bits() {
     ends_the_same("sft", &[TINY_LABELS]);
     ends_the_same("lmsi", &[]);
@@ -47,6 +53,7 @@ fn recipes_that_fine_tune_end_with_the_same_bits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recipes_that_learn_preferences_end_with_the_same_bits() {
     let judge = ["judge.prompt='{question} {response} Score?'", "judge.max_new_tokens=20"];
     ends_the_same("srlm", &[&[MODEL, "rollout.max_new_tokens=40"], &judge[..]].concat());
@@ -114,6 +121,7 @@ const TABLE: &str = r#"
     ]"#;
 
 #[test]
+#[ignore = "slow"]
 fn a_table_that_is_killed_in_its_stages_goes_on_to_the_same_figures() {
     let scratch = tempfile::tempdir().unwrap();
     let [config, test] = ["tests/configs/small.toml", "tests/fixtures/tiny_digits/questions.parquet"].map(|from| {

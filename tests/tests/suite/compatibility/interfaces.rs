@@ -4,6 +4,7 @@ use crate::compatibility::{RELEASES, assert_preserved, fixtures, leaves, snapsho
 use clap::{Arg, Command, CommandFactory};
 use quorum_tests::{coordinator, repository, stdout};
 use serde_json::Value;
+use std::collections::HashMap;
 use std::path::Path;
 
 fn command_facts(path: &str, command: &Command, facts: &mut Vec<String>) {
@@ -49,16 +50,19 @@ fn commands_and_flags_are_kept() {
 
 #[test]
 fn keys_and_defaults_are_kept() {
+    let mut outputs = HashMap::new();
     for snapshot in snapshots("config.toml") {
-        assert_defaults(&toml::from_str(&snapshot).unwrap());
+        assert_defaults(&toml::from_str(&snapshot).unwrap(), &mut outputs);
     }
 }
 
-fn assert_defaults(tables: &Value) {
+/// `outputs` keeps what `config` printed for each list of arguments, since most lists are in every snapshot.
+fn assert_defaults(tables: &Value, outputs: &mut HashMap<String, String>) {
     for (arguments, differences) in tables.as_object().unwrap() {
         let mut expected = leaves(&tables["--model m --data d"]);
         expected.extend(leaves(differences));
-        let printed = stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
+        let print = || stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
+        let printed = outputs.entry(arguments.clone()).or_insert_with(print);
         let now = leaves(&toml::from_str(&printed.replace(&format!("{}/", repository().display()), "")).unwrap());
         // New runs may follow newer rules, since a stored run keeps its own.
         let version = |text: &String| text.parse::<u32>().ok();

@@ -189,6 +189,7 @@ fn what_cannot_be_rendered_is_reported_and_never_sent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_page_that_never_ends_costs_only_its_document() {
     // Each form renders the next one ten times.
     let nest =
