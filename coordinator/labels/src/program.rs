@@ -34,8 +34,8 @@ pub(super) enum NoAnswer {
     Unasked,
 }
 
-/// Makes the command that starts a copy.
-pub(super) type Launch = Box<dyn Fn() -> Command + Send + Sync>;
+/// Makes the command that starts a copy. The public types that hold one must stay unwind-safe.
+pub(super) type Launch = Box<dyn Fn() -> Command + Send + Sync + std::panic::RefUnwindSafe>;
 
 pub(super) fn launch_in_shell(command: &str) -> Launch {
     let command = command.to_owned();
