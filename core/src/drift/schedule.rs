@@ -58,7 +58,7 @@ impl DriftSchedule {
             // A server may have labelled the rows, and no server takes such an adapter.
             Some("self-training with train.lora.projector_rank never asks the trained model")
         } else if count_prompts(config) < MIN_ROWS {
-            Some("the run began with fewer than 64 prompts in all of its steps")
+            Some("the run was first planned with fewer than 64 prompts in total")
         } else {
             None
         }

@@ -236,7 +236,7 @@ fn check_variety(head: &[Point], tail: &[Point], found: &mut Reasons) {
     // The standard deviation of a count is at most its square root.
     let noise = 2.0 * ((start + now) / tail.len() as f64).sqrt();
     let has_halved = now < start / 2.0 && start - now > noise;
-    let text = format!("the groups of a step vote for {now:.0} different answers ({start:.0} at the start)");
+    let text = format!("the number of different answers that win a step's votes fell from {start:.0} to {now:.0}");
     found.add("variety", has_halved.then_some(Level::Watch), SLOWER, text);
 }
 
