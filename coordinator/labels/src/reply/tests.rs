@@ -26,7 +26,11 @@ const REFUSALS: [&str; 18] = [
     "抱歉，我无法识别这张图片。",
     r#"{"answer": "I can't help with that."}"#,
 ];
-const MARKUP: [&str; 24] = [
+const MARKUP: [&str; 28] = [
+    r#"{"answer": "\\boxed{banana}"}"#,
+    "```json\n{\"answer\": \"<label>banana</label>\"}\n```",
+    "**<label>banana</label>**",
+    r"<answer>\boxed{banana}</answer>",
     "<answer><|begin_of_box|>banana<|end_of_box|></answer>",
     "<answer>It is a <|begin_of_box|>banana<|end_of_box|>.</answer>",
     "<result><fruit><label>banana</label></fruit></result>",

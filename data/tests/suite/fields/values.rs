@@ -143,9 +143,17 @@ fn moments_are_written_in_iso_form() {
 }
 
 #[test]
+fn times_of_day_agree_however_they_are_written() {
+    let cases = "14:05 => 14:05:00 | 14.05.00 => 14:05:00 | 2:05 PM => 14:05:00 | 16:45 => 16:45:00
+        6:45 p.m. => 18:45:00 | 18h45 => 18:45:00 | 2:05 in the afternoon => - | 9:00-11:00 => -";
+    assert_reads(json!({"type": "string", "format": "time"}), "", cases);
+}
+
+#[test]
 fn check_boxes_are_booleans() {
     let cases = "SELECTED => true | NOT_SELECTED => false | :selected: => true | :unselected: => false | ☑ => true
-        ☐ => false | [x] => true | [ ] => false | ja => true | Non. => false | FALSCH => false | maybe => - | ✗ => -";
+        ☐ => false | [x] => true | [ ] => false | ja => true | Non. => false | FALSCH => false | maybe => - | ✗ => -
+        yes => true | no => false | No (not ticked) => false | [ ] Yes => - | Yes: unchecked => -";
     assert_reads(json!({"type": "boolean"}), "", cases);
 }
 

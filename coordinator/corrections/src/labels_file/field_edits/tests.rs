@@ -1,4 +1,4 @@
-//! A person who retypes a whole column of dates is told from a program that saves it.
+//! A person who retypes a column of dates or numbers is told from a program that saves it.
 
 use super::*;
 use quorum_core::config::DataSection;
@@ -12,6 +12,10 @@ const SWAPPED: &str = "2024-03-04>04/03/2024|2024-05-06>06/05/2024|2024-01-20>07
 fn compare_dates(pairs: &str, locale: &str, has_types: bool) -> String {
     let schema = r#"{"properties": {"day": {"type": "string", "format": "date"}}}"#;
     compare_column(schema, pairs, locale, has_types)
+}
+
+fn compare_amounts(pairs: &str, locale: &str, has_types: bool) -> String {
+    compare_column(r#"{"properties": {"price": {"type": "number"}}}"#, pairs, locale, has_types)
 }
 
 fn compare_column(schema: &str, pairs: &str, locale: &str, has_types: bool) -> String {
@@ -85,15 +89,13 @@ fn a_correction_does_not_move_a_date_to_another_century() {
 fn a_cell_that_no_program_would_change_shows_nothing_by_being_intact() {
     let pairs = "1895-06-17>1895-06-17|1924-03-04>3/4/1924|1931-05-01>5/1/1931";
     assert_eq!(compare_dates(pairs, "en-GB", false), "= ~ ~");
-    let schema = r#"{"properties": {"price": {"type": "number"}}}"#;
-    assert_eq!(compare_column(schema, "12.5>12.500|25>25.000|1.8590>1.859", "id-ID", false), "~ ~ =");
+    assert_eq!(compare_amounts("12.5>12.500|25>25.000|1.8590>1.859", "id-ID", false), "~ ~ =");
 }
 
 #[test]
 fn a_small_number_has_the_notation_of_the_large_ones() {
-    let schema = r#"{"properties": {"price": {"type": "number"}}}"#;
     let pairs = "1234.5>1.234,500|2345.5>2.345,500|7.5>1,625";
-    assert_eq!(compare_column(schema, pairs, "en-US", false), "= = 1.6250");
+    assert_eq!(compare_amounts(pairs, "en-US", false), "= = 1.6250");
 }
 
 #[test]
@@ -105,10 +107,9 @@ fn a_cast_to_32_bits_changes_every_long_number() {
 
 #[test]
 fn the_noise_of_32_bits_is_no_correction_in_any_file() {
-    let schema = r#"{"properties": {"price": {"type": "number"}}}"#;
     let pairs = "19.99>19.9899997711|250000.01>250000.02|250000.01>250000.015625|19.99>19.98|2.5>2.50";
     for has_types in [true, false] {
-        assert_eq!(compare_column(schema, pairs, "", has_types), "~ ~ ~ 19.98 =");
+        assert_eq!(compare_amounts(pairs, "", has_types), "~ ~ ~ 19.98 =");
     }
 }
 
@@ -117,4 +118,33 @@ fn a_percentage_among_fractions_is_refused() {
     let schema = r#"{"properties": {"rate": {"type": "number"}}}"#;
     assert_eq!(compare_column(schema, "0.07>19%|0.19>0.19", "", true), "? =");
     assert_eq!(compare_column(schema, "0.5>19%|7>7", "", true), "19 =");
+}
+
+#[test]
+fn a_swapped_day_or_another_century_is_a_correction_in_a_saved_file() {
+    let pairs = "2024-03-04>4/3/2024|2024-05-06>5/6/2024|2024-12-25>12/25/2024|2050-03-24>3/24/1950|2051-03-24>3/24/51";
+    assert_eq!(compare_dates(pairs, "", false), "2024-04-03 = = 1950-03-24 =");
+}
+
+#[test]
+fn corrections_of_one_kind_are_no_programs_work_if_other_cells_are_intact() {
+    let days = "2024-03-04>03.04.2024|2024-05-06>05.06.2024|2024-01-20>2024-01-20";
+    assert_eq!(compare_dates(days, "de-DE", false), "2024-04-03 2024-06-05 =");
+    assert_eq!(compare_amounts("25>25.000|12.5>12.500|8>8.0", "de-DE", false), "25000 12500 =");
+}
+
+#[test]
+fn a_typed_amount_is_told_from_what_a_program_makes_of_every_amount() {
+    // A label with three decimals ends with a zero, so that it has only one meaning.
+    for (pairs, expected) in [
+        ("1.5090>1.625|1.5190>1.519|1.5290>1.529", "1.6250 = ="),
+        // A text that is no label is refused later.
+        ("1.5090>1.625|1.5190>1,625|1.5290>1.529", "1.6250 1,625 ="),
+        ("1.5090>1,509|1.5190>1,519|1.5290>1,529", "~ ~ ~"),
+        ("1.5090>1509|1.5190>1519|1.5290>1529", "~ ~ ~"),
+        ("12345678.91>12345678.90|123456789.91>123456789.9|987654321.25>987654321.25", "12345678.9 123456789.9 ="),
+        ("1625>1.625|1859>1.859|1.5>2.375|1234>1234.0", "1.6250 1.8590 2.3750 ="),
+    ] {
+        assert_eq!(compare_amounts(pairs, "", false), expected, "{pairs}");
+    }
 }

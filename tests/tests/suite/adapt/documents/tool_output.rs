@@ -129,18 +129,3 @@ fn typed_values_and_notes_among_items_are_understood() {
     noted["items"].as_array_mut().unwrap().insert(1, json!({"line_note": "Blue"}));
     assert_reads(&project, "noted.jsonl", &to_lines(&[noted]), "left out 1 line of `items`");
 }
-
-#[test]
-fn times_of_day_agree_however_they_are_written() {
-    let project = make_project();
-    let schema = json!({"properties": {"time": {"type": "string", "format": "time"}}});
-    fs::write(project.at("schema.json"), schema.to_string()).unwrap();
-    for (file, first, second) in [("a", "14:05", "16:45"), ("b", "14.05.00", "6:45 p.m."), ("c", "2:05 PM", "18h45")] {
-        fs::write(project.at(&format!("{file}.csv")), format!("image,time\na.pdf,{first}\nb.pdf,{second}\n")).unwrap();
-    }
-    fs::write(project.at("d.csv"), "image,time\na.pdf,2:05 in the afternoon\nb.pdf,9:00-11:00\n").unwrap();
-    let voters = "--voter a.csv --voter b.csv --voter c.csv --voter d.csv";
-    let said = project.output_of(&format!("label docs --schema schema.json {voters} --to out.jsonl"));
-    assert!(said.contains("d.csv answered 0 of 2"), "{said}");
-    assert_eq!(project.column("out.jsonl", "time"), ["14:05:00", "18:45:00"]);
-}

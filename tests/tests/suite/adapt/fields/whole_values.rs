@@ -2,7 +2,6 @@
 
 use super::{LABEL, Project, column, project_with, write_table};
 use crate::review_page::Page;
-use quorum_tests::chat::{message, serve};
 use quorum_tests::repository;
 use serde_json::{Value, json};
 use std::fs;
@@ -89,53 +88,16 @@ fn a_typed_cell_changes_no_other_cell() {
     assert_eq!(prices, json!([1.62, 1.519, 1529.0]));
     assert!(said.contains("read 2 corrections"), "{said}");
 
-    let project = label_prices("");
-    edit(&project, "out.csv", &[("1.509", "1.625")]);
-    assert_eq!(export(&project, "price").0, json!([1.625, 1.519, 1.529]));
-    edit(&project, "out.csv", &[("1.519", "\"1,625\"")]);
-    project.refuses("export out.csv --to x.jsonl", "line 3: `1,625` can be read in two ways");
-
     let project = label_prices("--locale de-DE");
     edit(&project, "out.csv", &[("1.509", "1.625")]);
     project.refuses("export out.csv --to x.jsonl", "line 2: `1.625` can be read in two ways");
 }
 
 #[test]
-fn what_a_program_makes_of_every_number_is_no_correction() {
-    for saved in [["\"1,509\"", "\"1,519\"", "\"1,529\""], ["1509", "1519", "1529"]] {
-        let project = label_prices("");
-        edit(&project, "out.csv", &[("1.509", saved[0]), ("1.519", saved[1]), ("1.529", saved[2])]);
-        let (prices, said) = export(&project, "price");
-        assert_eq!(prices, json!([1.509, 1.519, 1.529]));
-        assert!(!said.contains("correction"), "{said}");
-    }
+fn an_output_votes_with_the_numbers_that_it_was_written_with() {
     let project = label_prices("");
     project.output_of(&format!("{LABEL} --voter out.csv --to again.jsonl"));
     assert_eq!(column(&project, "again.jsonl", "price"), json!([1.509, 1.519, 1.529]));
-}
-
-#[test]
-fn a_swapped_day_or_another_century_is_a_correction_in_a_saved_file() {
-    let project = project_with(5, json!({"day": {"type": "string", "format": "date"}}));
-    let days = ["2024-03-04", "2024-05-06", "2024-12-25", "2050-03-24", "2051-03-24"];
-    write_table(&project, "a.csv", "day", &days);
-    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
-    let saved = ["4/3/2024", "5/6/2024", "12/25/2024", "3/24/1950", "3/24/51"];
-    edit(&project, "out.csv", &Vec::from_iter(days.into_iter().zip(saved)));
-    let (days, said) = export(&project, "day");
-    assert_eq!(days, json!(["2024-04-03", "2024-05-06", "2024-12-25", "1950-03-24", "2051-03-24"]));
-    assert!(said.contains("read 2 corrections"), "{said}");
-}
-
-#[test]
-fn corrections_of_one_kind_are_no_programs_work_if_other_cells_are_intact() {
-    let project = project_with(3, json!({"day": {"type": "string", "format": "date"}, "total": {"type": "number"}}));
-    write_table(&project, "a.csv", "day;total", &["2024-03-04;25", "2024-05-06;12,5", "2024-01-20;8"]);
-    project.output_of(&format!("{LABEL} --voter a.csv --locale de-DE --to out.csv"));
-    let days = [("2024-03-04", "03.04.2024"), ("2024-05-06", "05.06.2024")];
-    edit(&project, "out.csv", &[days, [(",25.0,", ",25.000,"), (",12.5,", ",12.500,")]].concat());
-    assert_eq!(export(&project, "day").0, json!(["2024-04-03", "2024-06-05", "2024-01-20"]));
-    assert_eq!(export(&project, "total").0, json!([25000.0, 12500.0, 8.0]));
 }
 
 #[test]
@@ -152,24 +114,6 @@ fn lost_digits_and_seconds_are_no_corrections() {
     let (codes, said) = export(&project, "code");
     assert_eq!(codes, json!([4006381333931u64, 4006382333934u64]));
     assert!(said.contains("line 2 in `code`, that a spreadsheet") && !said.contains("correction"), "{said}");
-}
-
-#[test]
-fn a_last_digit_is_corrected_in_a_long_amount() {
-    let project = project_with(3, json!({"total": {"type": "number"}}));
-    write_table(&project, "a.csv", "total", &["12345678.91", "123456789.91", "987654321.25"]);
-    project.output_of(&format!("{LABEL} --voter a.csv --to out.csv"));
-    edit(&project, "out.csv", &[(",12345678.91", ",12345678.90"), ("123456789.91", "123456789.9")]);
-    assert_eq!(export(&project, "total").0, json!([12345678.9, 123456789.9, 987654321.25]));
-}
-
-#[test]
-fn decimals_that_a_person_puts_back_show_no_decimal_comma() {
-    let project = project_with(4, json!({"price": {"type": "number"}}));
-    write_lines(&project, "a.jsonl", "price", &[json!(1625), json!(1859), json!(1.5), json!(1234)]);
-    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.csv"));
-    edit(&project, "out.csv", &[("1625.0", "1.625"), ("1859.0", "1.859"), (",1.5,", ",2.375,")]);
-    assert_eq!(export(&project, "price").0, json!([1.625, 1.859, 2.375, 1234.0]));
 }
 
 #[test]
@@ -357,20 +301,4 @@ fn label_studio_gives_back_its_own_numbers_and_can_take_the_last_tag_away() {
     write_table(&project, "flat.csv", "marks", &[r#""{""choices"":[""stamp"",""$5 note""]}""#]);
     project.output_of(&format!("{LABEL} --voter a.csv --known-labels flat.csv --to flat.jsonl"));
     assert_eq!(column(&project, "flat.jsonl", "marks"), json!([["stamp", "$5 note"], []]));
-}
-
-#[test]
-fn an_answer_inside_two_kinds_of_markup_is_read() {
-    let project = project_with(4, json!({}));
-    let url = serve(|n, _| {
-        let replies = [
-            r#"{"answer": "\\boxed{pear}"}"#,
-            "```json\n{\"answer\": \"<label>pear</label>\"}\n```",
-            "**<label>pear</label>**",
-            r#"<answer>\boxed{pear}</answer>"#,
-        ];
-        (200, message(replies[n].into()))
-    });
-    project.output_of(&format!("label photos --question Which? --short-answers --voter {url}#wise --to out.jsonl"));
-    assert_eq!(column(&project, "out.jsonl", "label"), json!(["pear", "pear", "pear", "pear"]));
 }
