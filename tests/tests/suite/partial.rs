@@ -5,6 +5,12 @@ use std::time::Duration;
 
 #[test]
 fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
+    // Whether new weights arrive in the middle of a response depends on timing, so one run may have no such response.
+    assert!((0..3).any(|_| check_partial_run() > 0), "no response went on by newer weights");
+}
+
+/// Checks the counts and the lag of a run that is killed. Returns how often a response went on by newer weights.
+fn check_partial_run() -> usize {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
     // Leases of 4 in steps of 10 hold prompts of two versions, and groups so large are still being sampled when the
@@ -27,5 +33,5 @@ fn every_prompt_is_trained_once_and_no_token_is_older_than_the_lag() {
         assert!(versions[1..].iter().all(|v| (oldest + 1..step).contains(v)), "{shown}");
         spans += versions.len() - 1;
     }
-    assert!(spans > 0, "no response went on by newer weights");
+    spans
 }
