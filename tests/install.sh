@@ -63,4 +63,10 @@ found=$(train run)
 rm -r "$QUORUM_CACHE_DIR"
 timeout 600 quorum export run --to model
 timeout 600 coordinator eval --model model --preset digits --workers 1 --set eval.questions=8
+# The whole preset takes a minute or two, so the quick check of copied executables leaves it out.
+if [ "$1" != executables ]; then
+    timeout 900 quorum train --preset digits-mm-upt --workers 2 --out mm-upt --progress plain \
+        --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 2>&1 | tee mm-upt.log
+    grep -q '^improved: ' mm-upt.log || { echo "$0: the preset digits-mm-upt did not improve its model" >&2; exit 1; }
+fi
 echo "install ($1): ok"
