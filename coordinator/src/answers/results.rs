@@ -27,6 +27,9 @@ pub(crate) struct Answered {
     /// Digest of the images and label. The text is excluded, because another evaluation may word it differently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question_digest: Option<String>,
+    /// Digest of the settings that turn a question into a prompt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt_digest: Option<String>,
     /// End of the greedy response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub greedy_tail: Option<String>,
@@ -281,6 +284,7 @@ mod tests {
             greedy_tail: None,
             judged: None,
             question_digest: None,
+            prompt_digest: None,
             judge: None,
             metrics: BTreeMap::new(),
             field: None,

@@ -133,8 +133,7 @@ impl CheckRequest {
         }
 
         let path = &asked.config.model.path;
-        let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-        checkpoint::check_start_model(&self.run_dir, history, path, &model, "check")?;
+        checkpoint::open_start_model(&self.run_dir, history, path, "check")?;
         stages::begin(
             Stage::Forgetting,
             &format!(

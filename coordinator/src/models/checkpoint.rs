@@ -66,21 +66,22 @@ pub(crate) fn recorded_digest<'a>(history: &'a History, row: &CheckpointRow) -> 
     step.map_or("", |step| step.digest.as_str())
 }
 
-/// Fails if the start model (`checkpoint`, at `path`) has changed since the run began. `verb` is for the error message.
-pub(crate) fn check_start_model(
-    run: &Path,
-    history: &History,
-    path: &str,
-    checkpoint: &Checkpoint,
-    verb: &str,
-) -> anyhow::Result<()> {
-    let files = hash_model(Path::new(path), checkpoint, &Default::default())?;
+/// Opens the start model at `path`, and fails if it has changed since the run began. `verb` is for the error message.
+pub(crate) fn open_start_model(run: &Path, history: &History, path: &str, verb: &str) -> anyhow::Result<Checkpoint> {
+    ensure!(
+        Path::new(path).exists(),
+        "the start model of run {run} is no longer at {path}; put it back to {verb} the run, or record its new place \
+         with `quorum resume {run} --model DIR`, adding --data PATH if the data has moved too",
+        run = quorum_core::shell::path(run)
+    );
+    let checkpoint = Checkpoint::open(Path::new(path)).context("model.path of the run")?;
+    let files = hash_model(Path::new(path), &checkpoint, &Default::default())?;
     ensure!(
         history.meta.get("model_files").is_none_or(|recorded| *recorded == files),
         "the content of model.path {path} changed since run {} began; put the old files back to {verb} it",
         run.display()
     );
-    Ok(())
+    Ok(checkpoint)
 }
 
 /// Loads a checkpoint's trained weights. Only their digest is checked against the ledger, so damage to other files does

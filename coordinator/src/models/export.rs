@@ -1,7 +1,7 @@
 //! Writes a run's checkpoint as a model directory with a model card.
 
 use super::card_facts::{collect_facts, find_applied_pool_steps};
-use super::checkpoint::{check_start_model, choose, load_weights};
+use super::checkpoint::{choose, load_weights, open_start_model};
 use super::export_options::ExportOptions;
 use super::tensor_names::rename_tensors;
 use crate::show::card::fields::schema_files;
@@ -12,7 +12,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::text::count;
 use quorum_labels::forgetting::ForgettingLevel;
 use quorum_model::rounding::retained_in_bf16;
-use quorum_model::{Checkpoint, Partition, SaveDtype, SaveOptions};
+use quorum_model::{Partition, SaveDtype, SaveOptions};
 use quorum_preflight::prepare::MODEL_AS_GIVEN;
 use std::path::{Path, PathBuf};
 
@@ -59,9 +59,8 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     let (row, dir) = choose(run, &history, options.step)?;
     let to = quorum_output::directory(&options.to).context("--to")?;
 
-    let mut checkpoint = Checkpoint::open(Path::new(&config.model.path)).context("model.path of the run")?;
     // Frozen weights come from the base model, so a changed base would give a different model from the one evaluated.
-    check_start_model(run, &history, &config.model.path, &checkpoint, "export")?;
+    let mut checkpoint = open_start_model(run, &history, &config.model.path, "export")?;
     if checkpoint.layout.total() > SLOW_TO_WRITE && !options.adapter && audience != Audience::OwnEngine {
         notify(&format!("writing the model of step {} …", row.steps));
     }

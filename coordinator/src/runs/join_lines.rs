@@ -146,7 +146,8 @@ fn format_viewer_lines(authority: &Authority, dashboard: &PublicAddress) -> Stri
 curl -fsS --noproxy '*' --insecure --pinnedpubkey {pin} \
          -H 'Authorization: Bearer {secret}' --create-dirs -o 'quorum-prometheus/#1' \
          '{url}/prometheus/{{prometheus.yml,alerts.yml,ca.pem}}' && \
-         prometheus --config.file=quorum-prometheus/prometheus.yml --storage.tsdb.path=quorum-prometheus/data
+         prometheus --config.file=quorum-prometheus/prometheus.yml --storage.tsdb.path=quorum-prometheus/data \
+         --web.listen-address=127.0.0.1:9090
 "
     )
 }

@@ -54,6 +54,39 @@ fn truncated_weights_are_named_before_anything_starts() {
     assert!(!run.exists(), "no run was begun");
 }
 
+/// The arguments of one step of the tests' small run, with the model in `model`.
+fn one_step(model: &str) -> Vec<&str> {
+    vec!["--config", "tests/configs/small.toml", "--workers", "1", "--set", "run.steps=1", "--model", model]
+}
+
+#[test]
+fn a_checkpoint_leads_to_its_run_and_a_moved_model_to_a_remedy_that_works() {
+    let scratch = tempfile::tempdir().unwrap();
+    let at = |name: &str| scratch.path().join(name).display().to_string();
+    copy_model(at("model").as_ref());
+    assert!(coordinator(&[one_step(&at("model")), vec!["--out", &at("run")]].concat()).status.success());
+
+    let checkpoint = at("run/checkpoints/step-000001");
+    let advice = format!("give its run, {}.", at("run"));
+    fails_with(&["resume", &checkpoint], &[&advice]);
+    fails_with(&["export", &checkpoint, "--to", &at("trained")], &[&advice, "--step"]);
+
+    std::fs::rename(at("model"), at("moved")).unwrap();
+    let export = ["export", &at("run"), "--to", &at("trained")];
+    fails_with(&export, &[&format!("`quorum resume {} --model DIR`", at("run"))]);
+    assert!(coordinator(&["resume", &at("run"), "--model", &at("moved")]).status.success());
+    assert!(coordinator(&export).status.success());
+}
+
+#[test]
+fn a_tilde_in_a_setting_stands_for_the_home_directory() {
+    let home = tempfile::tempdir().unwrap();
+    copy_model(&home.path().join("model"));
+    let mut command = quorum_tests::coordinator(&one_step("~/model"));
+    quorum_tests::stdout(command.args(["--set", "run.dir=~/run"]).env("HOME", home.path()));
+    assert!(home.path().join("run/report.json").is_file());
+}
+
 #[test]
 fn missing_data_is_named() {
     let scratch = tempfile::tempdir().unwrap();

@@ -29,6 +29,15 @@ fn a_checkpoint_answers_as_it_did_in_its_run_and_is_compared_on_the_same_questio
     assert_eq!(eval(&["eval", run, "--against", second]).unwrap()["change"]["n"], 48);
     let other = eval(&["eval", run, "--against", second, "--test", "assets/data/test.parquet"]).unwrap_err();
     assert!(other.contains("an evaluation of other questions"), "{other}");
+
+    let warns_of_prompt = |flags: &[&str]| {
+        let out = coordinator(&["eval", "--against", second]).args(flags).output().unwrap();
+        assert!(out.status.success(), "{out:?}");
+        String::from_utf8_lossy(&out.stderr).contains("another prompt")
+    };
+    let config = format!("{run}/config.resolved.toml");
+    assert!(!warns_of_prompt(&["--config", &config]));
+    assert!(warns_of_prompt(&["--config", &config, "--set", "data.suffix=Why?"]));
 }
 
 #[test]

@@ -62,6 +62,7 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
     let is_given = |path: &str| request.config.is_some() || request.set.iter().any(|set| set.contains(path));
     bundled::warn_of_substitutes(&config, is_given);
     let mut config = bundled::located(config);
+    config.run.dir = sources::expand_home(&config.run.dir);
     if let Some(dir) = &request.resume {
         config.run.dir = dir.display().to_string();
     }
@@ -151,7 +152,7 @@ fn make_absolute(path: &mut String) {
     if path.is_empty() || hub::is_name(path) {
         return;
     }
-    if let Ok(absolute) = std::path::absolute(&*path) {
+    if let Ok(absolute) = std::path::absolute(sources::expand_home(path)) {
         *path = absolute.display().to_string();
     }
 }

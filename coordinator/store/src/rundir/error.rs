@@ -24,6 +24,9 @@ pub enum RunDirError {
     Io { path: PathBuf, action: &'static str, source: io::Error },
     #[error("{path}, line {line}: this is not {what}", path = .path.display())]
     Line { path: PathBuf, line: usize, what: String, source: serde_json::Error },
+    #[error("{path} is a checkpoint, not a run directory; give its run, {run}. `resume` takes the newest checkpoint, and \
+             `export` takes another with --step", path = .path.display(), run = quorum_core::shell::path(.run))]
+    Checkpoint { path: PathBuf, run: PathBuf },
 }
 
 impl RunDirError {

@@ -38,8 +38,11 @@ pub(super) fn replace_with(
     written.map_err(io_error(&path, "write"))
 }
 
-/// Fails if a well-known path exists but is not a regular file.
+/// Fails if a well-known path exists but is not a regular file, or if `dir` is a checkpoint of a run.
 pub(super) fn check(dir: &Path) -> Result<(), RunDirError> {
+    if let Some(run) = find_run_of_checkpoint(dir) {
+        return Err(RunDirError::Checkpoint { path: dir.to_path_buf(), run: run.to_path_buf() });
+    }
     for name in [LEDGER, LOCK, OWNER, CONFIG, ENDPOINTS] {
         let path = dir.join(name);
         if let Some(found) = fs::metadata(&path).ok().and_then(|m| strange(m.file_type())) {
@@ -47,6 +50,14 @@ pub(super) fn check(dir: &Path) -> Result<(), RunDirError> {
         }
     }
     Ok(())
+}
+
+/// The run directory that has `dir` among its checkpoints, unless `dir` holds a run itself.
+fn find_run_of_checkpoint(dir: &Path) -> Option<&Path> {
+    let checkpoints = dir.parent().filter(|parent| parent.ends_with("checkpoints"))?;
+    let run = checkpoints.parent()?;
+    let run = if run.as_os_str().is_empty() { Path::new(".") } else { run };
+    (run.join(LEDGER).is_file() && !dir.join(LEDGER).exists()).then_some(run)
 }
 
 /// Describes the file type, unless it is a regular file.

@@ -3,7 +3,7 @@
 use super::trainer::Trainer;
 use super::translation::{Found, Translation};
 use super::tree::to_text;
-use crate::config::sources;
+use crate::config::sources::{self, expand_home};
 use serde_json::Value;
 use std::path::Path;
 
@@ -20,13 +20,6 @@ pub(super) fn convert(job: &mut Translation) {
     convert_length_penalty(job);
     convert_schedule(job);
     convert_trackers(job);
-}
-
-fn expand_home(path: &str) -> String {
-    match (path.strip_prefix("~/"), std::env::var("HOME")) {
-        (Some(rest), Ok(home)) => format!("{home}/{rest}"),
-        _ => path.to_owned(),
-    }
 }
 
 /// The items of a list, or of text that commas separate.

@@ -27,7 +27,6 @@ use quorum_core::config::EvalSection;
 use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_labels::inputs::{Model, RunInputs};
-use quorum_model::Checkpoint;
 use quorum_output::Inputs;
 use quorum_preflight::prepare::general::open_own_check;
 use quorum_preflight::prepare::unlabelled_data;
@@ -262,8 +261,7 @@ impl Sides {
     /// Checks that the start model's files are unchanged, and says what it `does`.
     fn prepare_start_model(&self, does: &str) -> anyhow::Result<RunConfig> {
         let path = &self.config.model.path;
-        let model = Checkpoint::open(path.as_ref()).context("model.path of the run")?;
-        checkpoint::check_start_model(&self.run_dir, &self.history, path, &model, "compare")?;
+        checkpoint::open_start_model(&self.run_dir, &self.history, path, "compare")?;
         stages::begin(Stage::StartAnswers, &format!("the start model {does}"));
         Ok(self.config.clone())
     }

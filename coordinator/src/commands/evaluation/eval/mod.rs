@@ -15,6 +15,7 @@ use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::terminal_width;
 use anyhow::{Context, ensure};
 use clap::Args;
+use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 use quorum_data::Record;
@@ -72,7 +73,9 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     let digests: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest_question(r))).collect();
     let scorer = Scorer::new(&options.metric, test.records(), config.vote.notation)?;
     let mut other = load_other_evaluation(options, &config, &digests)?;
+    let prompt_digest = digest_prompt(&config);
     if let Some(other) = &mut other {
+        warn_of_other_prompt(other, &prompt_digest);
         scorer.score(other);
     }
     let categories = options.by.as_deref().map(|column| read_categories(&config, column)).transpose()?;
@@ -84,6 +87,9 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     let mut command = subruns.sample(&subruns.make_eval_config(&config, &dir), SampleOnly::Evaluation)?;
     run_forwarding_signals(&mut command)?;
     let mut answers = read_answers(&dir, &digests, categories.as_ref())?;
+    for answered in &mut answers {
+        answered.prompt_digest = Some(prompt_digest.clone());
+    }
     scorer.score(&mut answers);
     drop(scratch);
 
@@ -142,6 +148,23 @@ fn print_summary(summary: &EvalSummary, options: &EvalOptions) -> anyhow::Result
 fn digest_question(record: &Record) -> String {
     let parts: String = record.images.iter().map(|image| image.hash()).chain(record.answer.clone()).collect();
     digest_text(&parts)
+}
+
+/// Hashes the text that is put around every question.
+fn digest_prompt(config: &RunConfig) -> String {
+    let parts = [config.template.system.as_str(), &config.data.template, &config.data.suffix];
+    digest_text(&parts.join("\0"))
+}
+
+/// A comparison of two prompts is allowed, but it must not pass for the effect of training.
+fn warn_of_other_prompt(other: &[Answered], prompt_digest: &str) {
+    let other_digest = other.first().and_then(|answered| answered.prompt_digest.as_deref());
+    if other_digest.is_some_and(|other_digest| other_digest != prompt_digest) {
+        notify(
+            "warning: --against was evaluated with another prompt, so the change includes the prompt's effect; to \
+             measure a run's gain, evaluate its start model with --config RUN_DIR/config.resolved.toml",
+        );
+    }
 }
 
 /// Reads the per-question results of the run in `dir`.

@@ -76,7 +76,7 @@ fn write_votes(out: &mut String, votes: &VoteKnowledge) {
             100.0 * effect.same_letter
         );
     }
-    let _ = writeln!(out, "none of this predicts a gain");
+    let _ = writeln!(out, "these figures cannot tell how much training will gain");
 }
 
 fn write_duration(out: &mut String, result: &ProbeResult) {
