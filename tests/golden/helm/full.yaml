@@ -440,7 +440,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: c7220dc621492c79973a679f07b14a0a573a88c99c6e38e96bac23e1dca7da99
+        checksum/config: aafd88746c2d6874dd5a17bf244f2effab7fda3e373115c85def25863b50ce30
       labels:
         app.kubernetes.io/component: coordinator
         app.kubernetes.io/instance: quorum
@@ -603,7 +603,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: c7220dc621492c79973a679f07b14a0a573a88c99c6e38e96bac23e1dca7da99
+        checksum/config: aafd88746c2d6874dd5a17bf244f2effab7fda3e373115c85def25863b50ce30
       labels:
         app.kubernetes.io/component: learner
         app.kubernetes.io/instance: quorum
