@@ -61,6 +61,15 @@ fn blank_images_and_captions_without_meaning_are_named_before_the_vote() {
 }
 
 #[test]
+fn an_empty_box_is_no_vote_for_its_name() {
+    let folder = Folder::new(&["yes", "no", "No (not ticked)", "[ ] Yes", "Yes: unchecked"]);
+    folder.write("schema.json", r#"{"properties": {"prediction": {"type": "boolean"}}}"#);
+    folder.run("label photos --schema schema.json --voter model.csv --to out.jsonl").unwrap();
+    let labels = Vec::from_iter(folder.lines("out.jsonl").iter().map(|line| line["prediction"].as_bool()));
+    assert_eq!(labels, [Some(true), Some(false), Some(false), None, None]);
+}
+
+#[test]
 fn a_voter_that_fills_few_columns_doubles_no_item() {
     let folder = Folder::new(&["apple"]);
     let number = serde_json::json!({"type": "number"});
