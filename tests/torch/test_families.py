@@ -122,7 +122,11 @@ def test_a_refusal_names_the_command_that_works(tmp_path, family):
     settings = sets(f"model.path={model}", f"run.dir={tmp_path}/run", *questions(tmp_path, [1]))
     given = ["--config=tests/configs/small.toml", "--workers", 2, *settings]
     planned, started = (coordinator(*command, *given, check=False) for command in (["plan"], []))
-    assert planned.returncode and started.returncode and TORCH in planned.stdout + planned.stderr
+    assert planned.returncode and started.returncode and "--device auto" in planned.stdout + planned.stderr
     assert not (tmp_path / "run").exists()
     _, *advised = shlex.split(started.stderr.partition("run:")[2])
+    # Without a GPU, that command is refused too, with one that names the backends.
+    without_gpu = coordinator(*advised, check=False, env={**os.environ, "CUDA_VISIBLE_DEVICES": ""})
+    assert without_gpu.returncode and TORCH in without_gpu.stderr
+    _, *advised = shlex.split(without_gpu.stderr.partition("run:")[2])
     assert "parameters" in coordinator("plan", *advised).stdout

@@ -49,9 +49,8 @@ impl Backends {
         }
         let mut words = vec!["quorum".to_owned()];
         let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-        let mut has_auto = false;
+        let has_auto = std::env::args_os().any(|word| word == "auto" || word == "--device=auto");
         while let Some(word) = given.next() {
-            has_auto |= word == "auto" || word == "--device=auto";
             match word.strip_prefix("--workers").or_else(|| word.strip_prefix("--device")).filter(|_| server) {
                 Some("") => drop(given.next()),
                 Some(_) => {}
