@@ -97,7 +97,8 @@ def test_a_restarted_rank_refuses_another_reference_model(tmp_path):
     save_file(weights | {"model.norm.weight": weights["model.norm.weight"] * 2}, tmp_path / "other")
     (tmp_path / "other").replace(model / "model.safetensors")
     run.processes("--backend")[0].kill()
-    assert "the run began with" in run.finish(status=1).logs()
+    # The rank turns to the coordinator for the files, and gets the same changed ones.
+    assert "its content has another hash" in run.finish(status=1).logs()
 
 
 @pytest.mark.parametrize("every", [1, 1000])
