@@ -88,6 +88,10 @@ fn a_typed_cell_changes_no_other_cell() {
     assert_eq!(prices, json!([1.62, 1.519, 1529.0]));
     assert!(said.contains("read 2 corrections"), "{said}");
 
+    let project = label_prices("");
+    edit(&project, "out.csv", &[("1.509", "1.625"), ("1.519", "\"1,625\"")]);
+    project.refuses("export out.csv --to x.jsonl", "line 3: `1,625` can be read in two ways");
+
     let project = label_prices("--locale de-DE");
     edit(&project, "out.csv", &[("1.509", "1.625")]);
     project.refuses("export out.csv --to x.jsonl", "line 2: `1.625` can be read in two ways");
