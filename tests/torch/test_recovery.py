@@ -9,7 +9,7 @@ import time
 import numpy as np
 import pytest
 from runs import ROOT, TORCH, Run, coordinator, cosine
-from safetensors.torch import load_file, save_file
+from safetensors.torch import load_file
 
 # Words of the commands of a rank, its Python process and the coordinator.
 VICTIMS = ["--backend", "quorum_torch serve", "--workers"]
@@ -89,16 +89,18 @@ def test_a_kill_with_other_state_to_restore(tmp_path, setting):
         assert run.metrics()[-1]["grad_norm"] == pytest.approx(native.metrics()[-1]["grad_norm"], rel=1e-2)
 
 
-def test_a_restarted_rank_refuses_another_reference_model(tmp_path):
+# A file of another size is fetched from the coordinator, which has the same changed one.
+@pytest.mark.parametrize(("padding", "refusal"), [(b"", "its weights have digest"), (b" ", "has another hash")])
+def test_a_restarted_rank_refuses_another_reference_model(tmp_path, padding, refusal):
     model = shutil.copytree(ROOT / "assets/model", tmp_path / "model")
     run = Run(tmp_path / "run", TORCH, f"model.path={model}", "run.steps=400", "rollout.prompts_per_step=4")
     run.wait("a checkpoint", lambda: list(run.dir.glob("checkpoints/step-*")))
-    weights = load_file(model / "model.safetensors")
-    save_file(weights | {"model.norm.weight": weights["model.norm.weight"] * 2}, tmp_path / "other")
+    changed = bytearray((model / "model.safetensors").read_bytes())
+    changed[-2] ^= 1
+    (tmp_path / "other").write_bytes(changed + padding)
     (tmp_path / "other").replace(model / "model.safetensors")
     run.processes("--backend")[0].kill()
-    # The rank turns to the coordinator for the files, and gets the same changed ones.
-    assert "its content has another hash" in run.finish(status=1).logs()
+    assert refusal in run.finish(status=1).logs()
 
 
 @pytest.mark.parametrize("every", [1, 1000])
