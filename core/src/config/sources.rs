@@ -56,7 +56,7 @@ pub(super) fn is_hub_name(name: &str) -> bool {
 #[doc(hidden)]
 pub fn expand_home(path: &str) -> String {
     match (path.strip_prefix("~/"), std::env::var("HOME")) {
-        (Some(rest), Ok(home)) if !std::path::Path::new(path).exists() => format!("{home}/{rest}"),
+        (Some(rest), Ok(home)) if !Path::new(path).exists() => format!("{home}/{rest}"),
         _ => path.to_owned(),
     }
 }

@@ -86,10 +86,7 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     let subruns = Subruns::with_remote_workers(run);
     let mut command = subruns.sample(&subruns.make_eval_config(&config, &dir), SampleOnly::Evaluation)?;
     run_forwarding_signals(&mut command)?;
-    let mut answers = read_answers(&dir, &digests, categories.as_ref())?;
-    for answered in &mut answers {
-        answered.prompt_digest = Some(prompt_digest.clone());
-    }
+    let mut answers = read_answers(&dir, &digests, &prompt_digest, categories.as_ref())?;
     scorer.score(&mut answers);
     drop(scratch);
 
@@ -171,6 +168,7 @@ fn warn_of_other_prompt(other: &[Answered], prompt_digest: &str) {
 fn read_answers(
     dir: &Path,
     digests: &HashMap<u64, String>,
+    prompt_digest: &str,
     categories: Option<&HashMap<u64, String>>,
 ) -> anyhow::Result<Vec<Answered>> {
     let history = Ledger::inspect(&dir.join(LEDGER))?;
@@ -180,6 +178,7 @@ fn read_answers(
         let mut answered: Answered = serde_json::from_str(line)?;
         answered.category = categories.and_then(|by_row| by_row.get(&answered.row).cloned());
         answered.question_digest = digests.get(&answered.row).cloned();
+        answered.prompt_digest = Some(prompt_digest.to_owned());
         answered.greedy_tail = greedy_tail;
         answers.push(answered);
     }
