@@ -118,6 +118,13 @@ mod tests {
     use crate::fusion::Ballot;
 
     #[test]
+    fn the_highest_kappa_adds_two_standard_errors_and_two_rows() {
+        // The standard error is 0.04, so the agreement may be 0.5 + 0.08 + 0.02.
+        let highest = find_highest_kappa(Pair { observed: 0.5, chance: 0.2, rows: 100.0 });
+        assert!((highest - 0.5).abs() < 1e-12, "{highest}");
+    }
+
+    #[test]
     fn agreement_on_few_rows_is_shrunk_more() {
         let vote = |answer| Ballot { answers: vec![(answer, 1.0)], features: None };
         let rows = [

@@ -121,3 +121,44 @@ impl Coarse {
         Suspect::Coarse { voter: self.voter, finer: self.finer, merged, into, overruled: self.overruled }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fusion::{Ballot, consistency};
+    use crate::pool::Features;
+
+    /// A row on which voter 0 answers 0, and voter 1 answers `fine`. Rows with the same `image` are nearest.
+    fn make_row(fine: usize, image: usize) -> [Ballot; 2] {
+        let features = Features::new(&Vec::from_iter((0..32).map(|place| f32::from(place == image))));
+        [Ballot { answers: vec![(0, 1.0)], features }, Ballot { answers: vec![(fine, 1.0)], features: None }]
+    }
+
+    #[test]
+    fn another_name_for_nine_rows_in_ten_is_no_merged_answer() {
+        let is_coarse = |renamed: usize| {
+            let rows = Vec::from_iter((0..20).map(|row| make_row(usize::from(row < renamed), row)));
+            Coarse::find(&Vec::from_iter(rows.iter().map(|row| &row[..])), 0, 1).is_some()
+        };
+        assert!(is_coarse(17));
+        assert!(!is_coarse(18));
+    }
+
+    #[test]
+    fn similar_images_must_bear_a_split_out_well_beyond_chance() {
+        // Each of 20 images is there twice. The finer voter answers 0 and 1 equally often, and differently for the two
+        // copies of `mixed` images.
+        let is_borne_out = |mixed: usize| {
+            let mut rows = Vec::new();
+            for image in 0..20 {
+                let answers = if image < mixed { [0, 1] } else { [image % 2; 2] };
+                rows.extend(answers.map(|fine| make_row(fine, image)));
+            }
+            let rows = Vec::from_iter(rows.iter().map(|row| &row[..]));
+            let consistency = consistency::measure(&rows, 2, true, 1).unwrap();
+            Coarse::find(&rows, 0, 1).unwrap().is_borne_out(&consistency)
+        };
+        assert!(is_borne_out(6), "40 % beyond chance");
+        assert!(!is_borne_out(8), "20 % beyond chance");
+    }
+}

@@ -441,3 +441,17 @@ fn responses_that_end_at_once_are_told_from_those_without_a_box() {
     assert!(reports_empty(2.0));
     assert!(!reports_empty(2.5));
 }
+
+#[test]
+fn drift_joins_the_other_reasons_once_in_the_order_of_gravity() {
+    let reason = |rule, level| Reason { rule, level, text: rule.to_owned(), keys: &[] };
+    let reasons = vec![reason("grave", Level::Failing), reason("mild", Level::Watch)];
+    let health = Health { level: Level::Failing, line: "grave".into(), reasons };
+    let verdict = crate::drift::DriftVerdict::Drifted;
+    let drift = Drift { verdict, line: "it has drifted".into(), checks: Vec::new(), good_step: 0 };
+
+    let joined = health.with_drift(Some(&drift)).with_drift(Some(&drift));
+    let rules = Vec::from_iter(joined.reasons.iter().map(|reason| reason.rule));
+    assert_eq!(rules, ["grave", "drift", "mild"]);
+    assert_eq!((joined.level, joined.line.as_str()), (Level::Failing, "grave"));
+}

@@ -221,3 +221,35 @@ fn a_key_like_no_other_gets_no_guess() {
     let message = load(None, &["run.qqqqqqqq=1".into()]).unwrap_err().to_string();
     assert!(!message.contains("did you mean"), "{message}");
 }
+
+#[test]
+fn a_projector_adapter_needs_our_engine_only_if_the_trained_model_answers() {
+    let is_refused = |change: fn(&mut RunConfig)| {
+        let mut config = RunConfig::default();
+        config.objective.kind = ObjectiveKind::Sft;
+        config.train.lora.projector_rank = 8;
+        change(&mut config);
+        config.unserved().is_some_and(|reason| reason.contains("adapter on the projector"))
+    };
+    assert!(!is_refused(|_| ()));
+    assert!(is_refused(|config| config.objective.kind = ObjectiveKind::Grpo));
+    assert!(is_refused(|config| config.data.test = "test.jsonl".into()));
+    assert!(is_refused(|config| config.rollout.anchor_share = 0.1));
+    assert!(is_refused(|config| {
+        config.teacher.samples = 4;
+        config.teacher.every = 10;
+    }));
+    assert!(!is_refused(|config| {
+        config.teacher.samples = 4;
+        config.teacher.every = 0;
+    }));
+}
+
+#[test]
+fn a_resumed_run_keeps_the_rules_that_it_began_with() {
+    let stored = set(&["data.rules=3", "vote.rules=1", "pool.rules=2", "sentinel.drift=false"]).unwrap();
+    let mut resumed = set(&[]).unwrap();
+    keep_stored_versions(&mut resumed, &stored);
+    assert_eq!((resumed.data.rules, resumed.vote.rules, resumed.pool.rules), (3, 1, 2));
+    assert!(!resumed.sentinel.drift);
+}

@@ -254,7 +254,9 @@ mod tests {
             program.tend().expect("one that works between its ends is not given up");
         }
         for _ in 1..MAX_STARTS {
+            assert!(program.is_starting());
             program.answered();
+            assert!(!program.is_starting());
             let first = ended(&program);
             assert!(program.tend().unwrap().is_some_and(|left| left > STARTUP_TIMEOUT / 2), "it is starting");
             assert_ne!(program.state().child.as_ref().unwrap().id(), first);

@@ -76,6 +76,42 @@ async fn its_end_tells_a_failed_run_from_a_wrong_start_and_it_stays_if_asked() {
     assert!(stays(&mut learner).await);
 }
 
+#[tokio::test]
+async fn it_starts_the_ranks_of_its_machine_and_ends_with_them() {
+    let (fake, running) = coordinator("").await;
+    fake.inside().open = false;
+    let (status, log) = end(member(LEARNER, &running, &["--ranks-per-node", "1"])).await;
+    assert_eq!(status, 0, "{log}");
+    assert_eq!(fake.inside().left, ["done"]);
+}
+
+#[cfg(not(feature = "cuda"))]
+#[tokio::test]
+async fn its_check_says_that_a_build_without_cuda_is_not_broken() {
+    let (_fake, running) = coordinator("").await;
+    let (status, log) = end(member(LEARNER, &running, &["--check-device", "--device", "cuda:0"])).await;
+    assert_eq!(status, i32::from(quorum_cluster::process::NOT_INSTALLED), "{log}");
+    let (status, log) = end(member(LEARNER, &running, &["--device", "cuda:0"])).await;
+    assert_eq!(status, 1, "{log}");
+}
+
+#[tokio::test]
+async fn it_fetches_a_model_that_its_machine_lacks() {
+    let cache = tempfile::tempdir().unwrap();
+    let (fake, running) = coordinator(&format!("cache.dir={}", cache.path().display())).await;
+    let weights = std::fs::read(fixture("qwen2_5_vl/model.safetensors")).unwrap();
+    let file =
+        v1::SideFile { name: "model.safetensors".into(), hash: fake.blob(&weights), bytes: weights.len() as u64 };
+    fake.inside().learner.weight_files = vec![file];
+    fake.inside().learner.model_dir = cache.path().join("only-at-the-coordinator").display().to_string();
+    fake.inside().open = false;
+
+    let (status, log) = end(member(LEARNER, &running, &[])).await;
+    assert_eq!(status, 0, "{log}");
+    let fetched = std::fs::read_dir(cache.path().join("fetched-models")).unwrap().next().unwrap().unwrap();
+    assert!(std::fs::read(fetched.path().join("model.safetensors")).unwrap() == weights);
+}
+
 #[test]
 fn a_connection_waits_for_ranks_tells_of_a_full_disk_and_hears_a_signal() {
     let runtime = new_runtime();

@@ -246,6 +246,33 @@ async fn with_partial_rollouts_new_weights_do_not_wait_for_a_slow_response() {
     overtaken(Some(Fault::Unnamed)).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn sglang_finishes_a_slow_response_with_its_old_weights_despite_partial_rollouts() {
+    let stub = Stub::new(Sglang, checkpoint());
+    stub.inside().faults.extend([Fault::Slow; 2]);
+    let (fake, running) = coordinator(1, [0, 1]).await;
+    fake.inside().config.rollout.max_lag = 1;
+    fake.inside().config.rollout.partial = true;
+    fake.inside().leases.iter_mut().for_each(|lease| lease.step = lease.version + 1);
+    let later = fake.inside().leases.pop_back().unwrap();
+    let flags = ["--engine", "sglang", "--engine-url", &stub.serve().await];
+    let worker = tokio::spawn(run(options(&running, &flags), Stop::default()));
+    fake.until(120, "both views of the first prompt", |_| stub.inside().faults.is_empty()).await;
+
+    fake.inside().leases.push_back(later);
+    // Time for the new weights to overtake the response, if they could.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    stub.inside().slow = false;
+    fake.until(120, "both answers", |inside| inside.submissions.len() == 2).await;
+    fake.inside().complete = true;
+    worker.await.unwrap().unwrap();
+
+    for group in fake.inside().submissions.iter().flat_map(|submission| &submission.group) {
+        assert!(group.completions.iter().all(|completion| completion.spans.is_empty()));
+        is_of_the_policy(group);
+    }
+}
+
 /// Returns the group of a slow prompt that is overtaken by one of the next version.
 /// `fault` hits that version's weight update.
 async fn overtaken(fault: Option<Fault>) -> (Stub, v1::GroupMsg) {
