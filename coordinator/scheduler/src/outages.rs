@@ -124,6 +124,7 @@ fn a_group_waits_for_its_lost_rank_and_ends_when_that_restarts() {
 
     state.carry_on(12.0, RANKS[1], make_rank(1, 12.0), &hold(0)).unwrap();
     assert_eq!(state.touch_first(12.0, RANKS[0]), Ok(()));
+    assert!(!state.heartbeat(12.0, RANKS[0], 0, 0.0, 0).unwrap().is_rank_lost);
 
     lose_all_but(&mut state, 20.0, &["w0", RANKS[0]]);
     state.join(21.0, RANKS[1], make_rank(1, 21.0)).unwrap();

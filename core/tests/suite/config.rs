@@ -253,3 +253,12 @@ fn a_resumed_run_keeps_the_rules_that_it_began_with() {
     assert_eq!((resumed.data.rules, resumed.vote.rules, resumed.pool.rules), (3, 1, 2));
     assert!(!resumed.sentinel.drift);
 }
+
+#[test]
+fn data_rules_are_upgraded_only_as_far_as_tokens_and_digest_stay_the_same() {
+    for (stored, upgraded) in [(1, 1), (2, 5), (5, 5), (6, 7), (8, 8)] {
+        let mut config = set(&[&format!("data.rules={stored}")]).unwrap();
+        config.data.upgrade_rules();
+        assert_eq!(config.data.rules, upgraded, "from {stored}");
+    }
+}

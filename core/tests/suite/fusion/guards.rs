@@ -108,3 +108,13 @@ fn a_small_pool_favours_the_voter_that_knows_rare_answers_and_then_the_surer_mod
     assert!(weights(&[&small(|row| truth(row) / 2 * 2, 0.9), &small(truth, 0.9)])[1] > 0.99);
     assert!(weights(&[&small(|row| truth(row + 1), 0.7), &small(truth, 0.9)])[1] > 0.99);
 }
+
+#[test]
+fn the_leading_voter_is_the_most_consistent_or_else_the_heaviest() {
+    let weak = voter("weak", 0.55, truth);
+    let mut weighing = fuse_all(&[&weak, &weak, &weak]).fuser.weighing;
+    weighing.weights = vec![0.2, 0.5, 0.3];
+    assert_eq!(weighing.leader(), 1);
+    weighing.consistency = Some(vec![0.1, 0.4, 0.8]);
+    assert_eq!(weighing.leader(), 2);
+}
