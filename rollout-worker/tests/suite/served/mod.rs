@@ -249,15 +249,7 @@ async fn with_partial_rollouts_new_weights_do_not_wait_for_a_slow_response() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn sglang_finishes_a_slow_response_with_its_old_weights_despite_partial_rollouts() {
     let stub = Stub::new(Sglang, checkpoint());
-    stub.inside().faults.extend([Fault::Slow; 2]);
-    let (fake, running) = coordinator(1, [0, 1]).await;
-    fake.inside().config.rollout.max_lag = 1;
-    fake.inside().config.rollout.partial = true;
-    fake.inside().leases.iter_mut().for_each(|lease| lease.step = lease.version + 1);
-    let later = fake.inside().leases.pop_back().unwrap();
-    let flags = ["--engine", "sglang", "--engine-url", &stub.serve().await];
-    let worker = tokio::spawn(run(options(&running, &flags), Stop::default()));
-    fake.until(120, "both views of the first prompt", |_| stub.inside().faults.is_empty()).await;
+    let SlowRun { fake, running: _running, worker, later } = start_slow_run(&stub, &["--engine", "sglang"]).await;
 
     fake.inside().leases.push_back(later);
     // Time for the new weights to overtake the response, if they could.
@@ -273,18 +265,35 @@ async fn sglang_finishes_a_slow_response_with_its_old_weights_despite_partial_ro
     }
 }
 
-/// Returns the group of a slow prompt that is overtaken by one of the next version.
-/// `fault` hits that version's weight update.
-async fn overtaken(fault: Option<Fault>) -> (Stub, v1::GroupMsg) {
-    let stub = Stub::new(Vllm, checkpoint());
+/// A run with partial rollouts whose worker waits for the responses to a prompt of version 0.
+struct SlowRun {
+    fake: Fake,
+    running: Running,
+    worker: tokio::task::JoinHandle<Result<(), WorkerError>>,
+    /// A lease of version 1 that the coordinator has not granted yet.
+    later: v1::LeaseGrant,
+}
+
+/// Starts a worker with `flags`, and returns once `stub` holds back its responses to the first prompt.
+async fn start_slow_run(stub: &Stub, flags: &[&str]) -> SlowRun {
     stub.inside().faults.extend([Fault::Slow; 2]);
     let (fake, running) = coordinator(1, [0, 1]).await;
     fake.inside().config.rollout.max_lag = 1;
     fake.inside().config.rollout.partial = true;
     fake.inside().leases.iter_mut().for_each(|lease| lease.step = lease.version + 1);
     let later = fake.inside().leases.pop_back().unwrap();
-    let worker = tokio::spawn(run(options(&running, &["--engine-url", &stub.serve().await]), Stop::default()));
+    let url = stub.serve().await;
+    let flags = [flags, &["--engine-url", &url]].concat();
+    let worker = tokio::spawn(run(options(&running, &flags), Stop::default()));
     fake.until(120, "both views of the first prompt", |_| stub.inside().faults.is_empty()).await;
+    SlowRun { fake, running, worker, later }
+}
+
+/// Returns the group of a slow prompt that is overtaken by one of the next version.
+/// `fault` hits that version's weight update.
+async fn overtaken(fault: Option<Fault>) -> (Stub, v1::GroupMsg) {
+    let stub = Stub::new(Vllm, checkpoint());
+    let SlowRun { fake, running: _running, worker, later } = start_slow_run(&stub, &[]).await;
     stub.inside().faults.extend(fault);
     fake.inside().leases.push_back(later);
     fake.until(120, "an answer", |i| !i.submissions.is_empty()).await;
