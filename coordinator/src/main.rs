@@ -6,8 +6,8 @@
 
 use quorum_cluster::{listen, logging};
 use quorum_coordinator::commands::{Cli, collect_repeated_flags, dispatch, init_logging, parse_or_exit};
-use quorum_coordinator::pages;
 use quorum_coordinator::record::one_line;
+use quorum_coordinator::{ledger, pages};
 use std::process::ExitCode;
 
 /// A group is hundreds of small allocations that one thread makes and another frees, at which glibc is slow.
@@ -31,7 +31,10 @@ fn main() -> ExitCode {
     init_logging(&cli.run.log);
     listen::raise_file_limit();
 
-    let code = dispatch(cli).unwrap_or_else(|error| {
+    let result = dispatch(cli);
+    ledger::wait_until_closed();
+
+    let code = result.unwrap_or_else(|error| {
         quorum_coordinator::show::flush();
         logging::fail(&one_line(error.as_ref()));
         ExitCode::FAILURE

@@ -109,6 +109,30 @@ fn finished_run(dir: &Path) -> (PathBuf, Vec<f32>) {
 }
 
 #[test]
+fn a_command_exits_only_when_its_commits_are_in_the_main_file() {
+    let tmp = tempfile::tempdir().unwrap();
+    let (run, _) = finished_run(tmp.path());
+    let ledger = run.join("ledger.db");
+    // An open read transaction delays the ledger's closing, as a slow disk would.
+    let reader = rusqlite::Connection::open_with_flags(&ledger, rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();
+    reader.execute_batch("BEGIN; SELECT COUNT(*) FROM steps;").unwrap();
+
+    let rewinding = std::thread::spawn(move || coordinator(&["rewind", run.to_str().unwrap(), "--older"]));
+    while !rewinding.is_finished() && Ledger::inspect(&ledger).unwrap().committed() > 0 {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+    // This is time enough for a command that does not wait to exit.
+    std::thread::sleep(std::time::Duration::from_millis(300));
+    drop(reader);
+    let out = rewinding.join().unwrap();
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+
+    let copy = tmp.path().join("copy.db");
+    std::fs::copy(&ledger, &copy).unwrap();
+    assert_eq!(Ledger::inspect(&copy).unwrap().committed(), 0, "the rewind is only in the write-ahead log");
+}
+
+#[test]
 fn an_export_is_sharded_carded_and_never_overwrites() {
     let tmp = tempfile::tempdir().unwrap();
     let (run, weights) = finished_run(tmp.path());

@@ -35,6 +35,8 @@ fn damage_is_said_and_never_leads_to_another_end() {
     Cluster::fresh(&run, 1, &tiny(&[SETS[0], SETS[1], "run.steps=2"])).finish(LIMIT);
     copy(&run, &older);
     let digest = extend(&run, "4").finish(LIMIT)["weights_sha256"].as_str().unwrap().to_owned();
+    let log_size = fs::metadata(run.join("ledger.db-wal")).map_or(0, |log| log.len());
+    assert_eq!(log_size, 0, "a write-ahead log would hide the damage to ledger.db");
     copy(&run, &whole);
     let expected = extend(&whole, "5").finish(LIMIT)["weights_sha256"].clone();
 

@@ -5,6 +5,7 @@
 
 mod begin;
 mod browse;
+mod closing;
 #[doc(hidden)]
 pub mod moments;
 mod open;
@@ -21,6 +22,8 @@ mod writer;
 
 pub use begin::LedgerDraft;
 pub use browse::{Browser, GroupRow};
+#[doc(hidden)]
+pub use closing::wait_until_closed;
 pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
 pub use recover::{ABSENT_LABELS, EARLIER_ROWS, ROW_KEYS, VOTER_KEYS, WORDINGS};

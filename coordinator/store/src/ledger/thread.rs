@@ -1,5 +1,6 @@
 //! The handle to an open ledger, and operations on a closed one.
 
+use super::closing::OpenGuard;
 use super::read::{self, EncodedGroups, EvalRow, History};
 use super::write::{self, Write};
 use super::writer::{Change, DiskFullAt, Note, Request, Writer};
@@ -56,9 +57,13 @@ impl Ledger {
     /// The file is not a ledger, has another schema, is damaged, or is not writable.
     pub fn open(path: &Path) -> Result<(Self, History), LedgerError> {
         let (ledger, history, writer) = Self::open_with_writer(path)?;
-        let write = move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-            Ok(runtime) => runtime.block_on(writer),
-            Err(error) => tracing::error!("the ledger's writer cannot start: {error}"),
+        let open_guard = OpenGuard::new();
+        let write = move || {
+            match tokio::runtime::Builder::new_current_thread().enable_time().build() {
+                Ok(runtime) => runtime.block_on(writer),
+                Err(error) => tracing::error!("the ledger's writer cannot start: {error}"),
+            }
+            drop(open_guard);
         };
         let thread = std::thread::Builder::new().name("ledger".into()).spawn(write);
         thread.map_err(|e| LedgerError::Stopped(e.to_string()))?;
