@@ -243,7 +243,7 @@ pub(crate) fn prompt(config: &ModelConfig, text: usize, salt: usize) -> EncodedP
     let mut images = Vec::new();
     if let (Some(v), Some(image)) = (&config.vision, config.image_token_id) {
         let patches: Vec<f32> = (0..16 * v.patch_dim()).map(|i| ((i * 31 + salt) % 200) as f32 * 0.01 - 1.0).collect();
-        images.push(EncodedImage { grid: [1, 4, 4], patches: patches.into() });
+        images.push(EncodedImage::new([1, 4, 4], patches.into()));
         tokens.extend([507, image, image, image, image, 508]);
     }
     tokens.extend(ids(text, salt));

@@ -12,9 +12,9 @@ use crate::cpu::store::Frozen;
 use crate::device::{Device, Devices};
 use crate::error::EngineError;
 use crate::kernels::isa::{Isa, available};
-use crate::plan::Plan;
 use crate::plan::batch::{Sharing, TokenBatch, check_prompt};
-use crate::plan::frozen_tower::TowerLoader;
+use crate::plan::frozen_tower::{FullPrecisionTower, TowerLoader};
+use crate::plan::{Plan, VisionPlan};
 use crate::sampling::check;
 use crate::schedule::{packs_sharing_images, side_by_side};
 use crate::types::{GenRequest, Pack, PackScores, PolicyDist, Sample};
@@ -241,6 +241,8 @@ pub struct Loader {
     parts: Partition,
     filler: Holder,
     tower: Option<TowerLoader>,
+    /// The plan of the tower in full precision, if it computes in 8 bits.
+    vision_before_int8: Option<VisionPlan>,
     threads: usize,
     devices: Devices,
 }
@@ -250,6 +252,16 @@ enum Holder {
     Panels(Box<Filler>),
     #[cfg(feature = "candle")]
     Candle(Box<crate::candle::BackendFiller>),
+}
+
+impl Holder {
+    fn as_panels(&mut self) -> Option<&mut Filler> {
+        match self {
+            Self::Panels(filler) => Some(filler),
+            #[cfg(feature = "candle")]
+            Self::Candle(_) => None,
+        }
+    }
 }
 
 impl Loader {
@@ -280,14 +292,14 @@ impl Loader {
             _ => Holder::Panels(Box::new(Filler::new(&plan, &parts, bf16, threads))),
         };
         let tower = TowerLoader::new(config, &parts, bf16, &devices);
-        Ok(Self { plan, parts, filler, tower, threads, devices })
+        Ok(Self { plan, parts, filler, tower, vision_before_int8: None, threads, devices })
     }
 
     /// Keeps the outputs of the vision tower in `cache`, if the tower is frozen.
     /// Call it before the first [`Loader::put`].
     pub fn with_cache(mut self, cache: Option<FeatureCache>) -> Self {
         if let Some(tower) = &mut self.tower {
-            tower.cache = cache;
+            tower.cache = cache.map(Arc::new);
         }
         self
     }
@@ -304,11 +316,20 @@ impl Loader {
 
     /// Has a frozen vision tower compute in 8 bits, on [`Device::Cpu`]. Call it before the first [`Loader::put`].
     pub fn with_int8(mut self, on: bool) -> Self {
-        let parts = (&mut self.filler, self.tower.as_mut().filter(|_| on), &mut self.plan.vision);
-        if let (Holder::Panels(filler), Some(tower), Some(vision)) = parts {
+        let parts = (&mut self.filler, self.tower.as_ref().filter(|_| on), &mut self.plan.vision);
+        if let (Holder::Panels(filler), Some(_), Some(vision)) = parts {
+            self.vision_before_int8 = Some(vision.clone());
             vision.use_int8();
-            tower.int8 = true;
             filler.use_int8(&self.plan);
+        }
+        self
+    }
+
+    /// Keeps a tower that computes in 8 bits also in full precision, for the images that ask for that.
+    /// Call it before the first [`Loader::put`].
+    pub fn with_full_precision_too(mut self, on: bool) -> Self {
+        if let Some(filler) = self.filler.as_panels() {
+            filler.keeps_full_precision = on;
         }
         self
     }
@@ -334,7 +355,14 @@ impl Loader {
     /// # Errors
     /// Names a tensor that did not come.
     pub fn finish(mut self) -> Result<Engine, EngineError> {
-        self.plan.frozen_tower = self.tower.map(|tower| Arc::new(tower.finish()));
+        if let Some(tower) = &self.tower {
+            self.plan.frozen_tower = Some(Arc::new(tower.build(self.vision_before_int8.is_some())));
+            let is_kept = self.filler.as_panels().is_some_and(|filler| filler.keeps_full_precision);
+            if let Some(vision) = self.vision_before_int8.filter(|_| is_kept) {
+                let frozen = tower.build(false);
+                self.plan.full_precision_tower = Some(Arc::new(FullPrecisionTower { vision, frozen }));
+            }
+        }
         let (frozen, backend) = match self.filler {
             Holder::Panels(filler) => (filler.finish(&self.parts)?, Backend::Cpu),
             #[cfg(feature = "candle")]

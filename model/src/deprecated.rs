@@ -5,15 +5,6 @@ use quorum_core::config::TrainSection;
 use std::path::Path;
 use std::sync::Arc;
 
-pub mod rounding {
-    use crate::rounding::retained_in_bf16;
-    use crate::{Checkpoint, ModelError};
-
-    quorum_core::renamed! {
-        fn kept_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> = retained_in_bf16;
-    }
-}
-
 pub mod weights {
     use crate::{Layout, ModelError, load_buffers, save_buffers};
     use std::path::Path;

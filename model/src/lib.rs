@@ -46,7 +46,7 @@ pub use pixels::{AlphaMode, EncodedImage, ImageProcessor, Patches, resize_bicubi
 pub use processor::Turns;
 pub use processor::{EncodedPrompt, Processor, PromptLength, TemplateOptions};
 pub use projection::Projection;
-pub use template::ChatTemplate;
+pub use template::{ChatTemplate, PromptFrame};
 pub use tokens::TextTokenizer;
 pub use weights::{
     RawTensor, SaveDtype, StoredWeights, load_buffers, load_model, load_safetensors, random_weights, save_buffers,

@@ -1,9 +1,15 @@
-//! How much of what a run learned is left after its weights are rounded to bf16.
+//! How much of what a run learned is left after its weights are rounded to 16 bits.
 
 use crate::checkpoint::Checkpoint;
-pub use crate::deprecated::rounding::*;
 use crate::error::ModelError;
-use half::bf16;
+use half::{bf16, f16};
+
+/// A number format of 16 bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Half {
+    Bf16,
+    F16,
+}
 
 /// The share of the update from `base` to `trained` that survives, from 0 to 1; 1 if nothing changed. Each weight
 /// counts with the square of its change, and with the part of that change that its rounded value makes. The base is
@@ -11,9 +17,12 @@ use half::bf16;
 ///
 /// # Errors
 /// As for [`Checkpoint::stored`].
-pub fn retained_in_bf16(base: &Checkpoint, trained: &[f32]) -> Result<f64, ModelError> {
+pub fn measure_retained(base: &Checkpoint, trained: &[f32], format: Half) -> Result<f64, ModelError> {
     let stored = base.stored()?;
-    let rounded = |x: f32| bf16::from_f32(x).to_f32();
+    let rounded = |x: f32| match format {
+        Half::Bf16 => bf16::from_f32(x).to_f32(),
+        Half::F16 => f16::from_f32(x).to_f32(),
+    };
     let mut retained = 0.0;
     let mut total = 0.0;
     let mut before = Vec::new();

@@ -1,10 +1,12 @@
 //! Chat templates, rendered with the settings of transformers' `apply_chat_template`. No clock: a template that asks
 //! for the date (`strftime_now`) gets an error, since a prompt must be the same on every machine and day.
 
+mod frame;
 mod generation;
 mod json;
 mod source;
 
+pub use frame::PromptFrame;
 pub(crate) use source::template_source;
 
 use crate::error::ModelError;

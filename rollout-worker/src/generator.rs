@@ -329,7 +329,10 @@ impl Generator {
                 prefill: prompt.prefill.as_deref(),
             };
             let earlier = augmentations.values().next().filter(|_| scene.keeps_images()).map(|first| &first.prompt);
-            let prompt = self.checkpoint.processor.encode_turns_after(earlier, turns, &images)?;
+            let mut prompt = self.checkpoint.processor.encode_turns_after(earlier, turns, &images)?;
+            for image in &mut prompt.images {
+                image.needs_full_precision = kind.grades();
+            }
             if !self.sampler.reads_images() {
                 images.clear();
             }

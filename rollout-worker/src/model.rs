@@ -147,7 +147,9 @@ impl Model {
             let loader = Engine::loader_on(devices.clone(), &self.checkpoint.config, parts.clone(), bf16, threads);
             let cache = FeatureCache::configured(&session.config.cache);
             let loader = loader?.with_digest(&session.reply.frozen_digest, Memo::new(&session.config.cache));
-            loaders.push(loader.with_cache(cache).with_int8(session.config.model.int8));
+            let loader = loader.with_cache(cache).with_int8(session.config.model.int8);
+            // A training run's test measures the model as it will be exported.
+            loaders.push(loader.with_full_precision_too(session.config.has_test() && !session.reply.sample_only));
         }
         Ok(loaders)
     }

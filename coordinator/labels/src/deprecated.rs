@@ -158,13 +158,6 @@ impl crate::outcome::Level {
     }
 }
 
-impl crate::outcome::Outcome {
-    quorum_core::renamed! {
-        fn of(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self = Self::from_gains;
-        fn of_newest(evaluations: &serde_json::Value) -> Self = Self::from_newest;
-    }
-}
-
 impl crate::reader::Reader {
     quorum_core::renamed! {
         fn of(config: &RunConfig, logs: &Path) -> Option<Self> = Self::from_config;

@@ -100,6 +100,7 @@ pub struct RunInputs {
     /// `data.choices` as people write them, built on first use.
     pub(super) listed_names: OnceLock<ListedNames>,
     pub(super) answers_in_use: OnceLock<AnswersInUse>,
+    pub(super) trained_test_rows: OnceLock<u64>,
     pub(super) replay: Replay,
 }
 
@@ -160,6 +161,7 @@ impl RunInputs {
             later_blobs: Mutex::default(),
             listed_names: OnceLock::new(),
             answers_in_use: OnceLock::new(),
+            trained_test_rows: OnceLock::new(),
             replay: Replay::default(),
         }
     }

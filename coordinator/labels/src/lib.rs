@@ -49,6 +49,7 @@ pub mod known;
 pub mod lists;
 mod objects;
 pub mod outcome;
+pub mod overlap;
 pub mod pool;
 pub mod program;
 mod program_client;

@@ -13,6 +13,9 @@ use std::path::Path;
 pub const ONLY_FORMAT: &str = "as the two never both write it, this does not show which reads better; `quorum label` \
                                asks the start model field by field";
 
+/// The advice if training did harm.
+pub const KEEP_START_MODEL: &str = "keep the start model; docs/troubleshooting.md lists the usual causes";
+
 /// Whether so much more JSON is valid that the start model's objects do not show how well it reads.
 #[doc(hidden)]
 pub fn is_gain_in_format(valid_change: f64, both_write_any: bool) -> bool {
@@ -39,11 +42,34 @@ impl Level {
     }
 }
 
+/// The labelled rows that a run measures its model on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TestRows {
+    pub count: u64,
+    /// Those whose image, or without images whose question, is also in the training data.
+    pub trained_on: u64,
+}
+
+impl fmt::Display for TestRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.trained_on {
+            0 => f.write_str(&count(self.count, "held-out row")),
+            shared => write!(f, "{} ({shared} also in the training data)", count(self.count, "test row")),
+        }
+    }
+}
+
 /// Whether the model improved. `finding`, `evidence` and `next` are for people, and empty in what older releases
 /// stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub level: Level,
+    /// The step whose model this is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<u64>,
+    /// The change in accuracy that `level` rests on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gain: Option<Gain>,
     /// All figures in one line.
     pub line: String,
     #[serde(default)]
@@ -72,6 +98,8 @@ impl Default for Outcome {
                     last step";
         Self {
             level: Level::NotMeasured,
+            step: None,
+            gain: None,
             line: line.into(),
             finding: "nothing shows yet whether the model got better".into(),
             evidence: "it was not tested on held-out rows; unlabelled ones will do".into(),
@@ -84,13 +112,12 @@ impl Default for Outcome {
 }
 
 impl Outcome {
-    /// The outcome after `steps` steps, given the gains on `n` questions.
-    pub fn from_gains(steps: u64, gains: Option<Gains>, n: Option<u64>) -> Self {
-        let Some((gains, n)) = gains.zip(n) else { return Self::default() };
+    /// The outcome after `steps` steps, given the gains on these `rows`.
+    pub fn from_gains(steps: u64, gains: Gains, rows: TestRows) -> Self {
         let greedy = gains.greedy;
         let steps = count(steps, "step");
-        let questions = count(n, "held-out row");
-        let Shortfall { questions: more, change } = Shortfall::estimate(greedy, n);
+        let questions = rows.to_string();
+        let Shortfall { questions: more, change } = Shortfall::estimate(greedy, rows.count);
 
         let mut outcome = Self::measured(greedy, &questions, &format!("{more:.0} more labelled rows"));
         outcome.line = format!("greedy accuracy changed by {greedy} points in {steps}, on {questions}");
@@ -107,6 +134,7 @@ impl Outcome {
             && outcome.level != Level::Worse
         {
             outcome.level = Level::NotMeasured;
+            outcome.gain = None;
             outcome.finding = "the model writes more valid JSON, which does not show whether it reads better".into();
             outcome.evidence =
                 format!("on {questions}, the share of valid JSON rose by {:.1} points", 100.0 * valid.change);
@@ -126,10 +154,9 @@ impl Outcome {
                 format!("accuracy is {change:.1} points higher than the start model's"),
                 "export the model with quorum export RUN_DIR --to DIR".into(),
             ),
-            Level::Worse => (
-                format!("accuracy is {:.1} points lower than the start model's", -change),
-                "keep the start model; docs/troubleshooting.md lists the usual causes".into(),
-            ),
+            Level::Worse => {
+                (format!("accuracy is {:.1} points lower than the start model's", -change), KEEP_START_MODEL.into())
+            }
             _ if gain.change == 0.0 => {
                 ("accuracy is the same on these rows".into(), format!("about {more} would narrow this down"))
             }
@@ -139,7 +166,7 @@ impl Outcome {
             ),
         };
         let evidence = format!("on {questions}, the 95 % interval is {low:+.1} to {high:+.1} points");
-        Self { level, line: String::new(), finding, evidence, next, ..Self::default() }
+        Self { level, gain: Some(gain), line: String::new(), finding, evidence, next, ..Self::default() }
     }
 
     /// Leads with the reason why the run learned nothing, if there is one. A measured change takes precedence, since
@@ -157,6 +184,16 @@ impl Outcome {
             nothing_learned: true,
             ..self
         }
+    }
+
+    /// Names the step whose model this is about.
+    #[must_use]
+    pub fn at_step(mut self, step: u64) -> Self {
+        if !self.finding.is_empty() {
+            let when = if self.nothing_learned { "up to" } else { "after" };
+            self.finding.insert_str(0, &format!("{when} step {step}, "));
+        }
+        Self { step: Some(step), ..self }
     }
 
     /// The words that introduce the finding.
@@ -200,32 +237,34 @@ impl Outcome {
         if self.finding.is_empty() { self.line.clone() } else { format!("{}; {}", self.finding, self.evidence) }
     }
 
-    /// The latest of several measurements of one model.
-    /// Mentions an earlier one that disagrees, so remeasuring hides nothing.
-    pub fn followed_by(self, later: &[Self]) -> Self {
-        let Some((last, between)) = later.split_last() else { return self };
-        let mut disagreeing = Vec::from_iter(std::iter::once(&self).chain(between));
-        disagreeing.retain(|earlier| earlier.level != last.level);
-        let find_latest = |level| disagreeing.iter().rfind(|earlier| earlier.level == level);
+    /// The strongest of several measurements of one model: that with the narrowest interval, or the latest of those.
+    /// Mentions another that disagrees, so remeasuring hides nothing.
+    pub fn combined_with(self, later: &[Self]) -> Self {
+        let all = Vec::from_iter(std::iter::once(&self).chain(later));
+        let strongest = all.iter().rev().min_by(|a, b| a.measure_width().total_cmp(&b.measure_width()));
+        let mut outcome = strongest.map_or(&self, |strongest| strongest).clone();
 
-        let mut outcome = last.clone();
-        if let Some(earlier) = find_latest(Level::Worse).or_else(|| find_latest(Level::Improved)) {
-            outcome.line += &format!(". An earlier measurement said {earlier}");
-            outcome.evidence += &format!(". An earlier measurement said {}", earlier.level);
+        let find_other = |level| all.iter().rfind(|other| other.level == level && level != outcome.level);
+        if let Some(other) = find_other(Level::Worse).or_else(|| find_other(Level::Improved)) {
+            outcome.line += &format!(". Another measurement said {other}");
+            outcome.evidence += &format!(". Another measurement said {}", other.level);
         }
         outcome
     }
 
+    fn measure_width(&self) -> f64 {
+        self.gain.map_or(f64::INFINITY, |gain| gain.interval[1] - gain.interval[0])
+    }
+
     /// The outcome of the newest evaluation in the output of
     /// [`metrics_by_version`](super::evaluate::metrics_by_version).
-    pub fn from_newest(evaluations: &Value) -> Self {
-        let Some(by_version) = evaluations.as_object() else { return Self::default() };
-        for (version, metrics) in by_version {
+    pub fn from_newest(evaluations: &Value, trained_on: u64) -> Self {
+        for (version, metrics) in evaluations.as_object().into_iter().flatten() {
             // Only the newest evaluation has a gain.
-            let Some(gains) = metrics.get("gain") else { continue };
-            let Ok(steps) = version.parse() else { continue };
-            let gains = serde_json::from_value(gains.clone()).ok();
-            return Self::from_gains(steps, gains, metrics["n"].as_u64());
+            let Ok(gains) = serde_json::from_value(metrics["gain"].clone()) else { continue };
+            let Ok(step) = version.parse() else { continue };
+            let rows = TestRows { count: metrics["n"].as_u64().unwrap_or(0), trained_on };
+            return Self::from_gains(step, gains, rows).at_step(step);
         }
         Self::default()
     }
@@ -295,15 +334,18 @@ mod tests {
             evaluation
         };
         let evaluations = (0..).zip(right.iter().map(evaluation)).collect();
-        Outcome::from_newest(&serde_json::json!(metrics_by_version(&evaluations, 100)))
+        Outcome::from_newest(&serde_json::json!(metrics_by_version(&evaluations, 100)), 0)
     }
 
     #[test]
-    fn a_later_measurement_leads_but_hides_no_loss() {
-        let worse = measure(&[73, 60]);
-        let unclear = measure(&[73, 73]);
-        assert_eq!(Outcome::default().followed_by(&[unclear.clone(), worse.clone()]), worse);
-        let both = worse.clone().followed_by(&[unclear]);
+    fn the_narrowest_interval_leads_but_hides_no_loss() {
+        let measured = |change, interval| Outcome::measured(Gain { change, interval }, "rows", "more");
+        let worse = measured(-0.56, [-0.6, -0.52]);
+        let vague = measured(-0.3, [-0.7, 0.1]);
+        let precise = measured(0.0, [-0.01, 0.01]);
+        assert_eq!(Outcome::default().combined_with(&[vague.clone(), worse.clone()]), worse);
+        assert_eq!(worse.clone().combined_with(&[vague]), worse);
+        let both = worse.clone().combined_with(&[precise]);
         assert!(both.level == Level::CannotTell, "{both}");
         assert!(both.line.ends_with(&worse.to_string()), "{both}");
     }
@@ -322,7 +364,7 @@ mod tests {
     #[test]
     fn people_get_the_finding_the_evidence_and_the_next_step() {
         let expected = [
-            "cannot tell: accuracy changed by +3.0 points, which may be chance",
+            "cannot tell: after step 1, accuracy changed by +3.0 points, which may be chance",
             "evidence: on 100 held-out rows, the 95 % interval is -2.1 to +7.8 points",
             "next: about 450 more labelled rows would show whether it is real",
         ];

@@ -22,6 +22,8 @@ pub struct RunState {
     pub(super) committed: u64,
     /// Finished phases that belong to a version.
     pub(super) finished_phases: BTreeSet<Phase>,
+    /// A version that is evaluated although the schedule would not.
+    requested_evaluation: Option<u64>,
     /// Binding digests by version.
     pub(super) digests: BTreeMap<u64, String>,
     /// Newest version in the store.
@@ -69,6 +71,7 @@ impl RunState {
             phase: Phase::Complete,
             committed: recovered.committed,
             finished_phases: BTreeSet::new(),
+            requested_evaluation: None,
             digests: recovered.digests,
             served: None,
             stored: BTreeSet::new(),
@@ -111,6 +114,12 @@ impl RunState {
     #[doc(hidden)]
     pub fn set_clear_anchors(&mut self, count: u32) {
         self.terms.clear_anchors = count;
+    }
+
+    /// Has the newest version evaluated before the run goes on. No batch of the next step may have been handed out.
+    pub fn evaluate_now(&mut self, now: Seconds) {
+        self.requested_evaluation = Some(self.committed);
+        self.advance(now);
     }
 
     /// Newest version the store holds.
@@ -168,7 +177,9 @@ impl RunState {
     /// Opens the phase that follows from what is committed and evaluated; skips phases that are already done.
     pub(super) fn advance(&mut self, now: Seconds) {
         loop {
-            self.phase = self.terms.phase(self.committed, &self.finished_phases);
+            let evaluate = Phase::Evaluate { version: self.committed };
+            let is_due = self.requested_evaluation == Some(self.committed) && !self.finished_phases.contains(&evaluate);
+            self.phase = if is_due { evaluate } else { self.terms.phase(self.committed, &self.finished_phases) };
             self.load_board();
             self.record_progress(now);
             self.fastest_idle = None;

@@ -124,6 +124,9 @@ pub(crate) struct EvalSummary {
     pub categories: BTreeMap<String, SubsetMetrics>,
     /// Paired difference: this evaluation minus the `--against` one.
     pub change: Option<SubsetMetrics>,
+    /// Why there is no change although `--against` was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_comparable: Option<&'static str>,
     /// With a schema, the metrics of each field. All others are then means over each image's fields.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fields: BTreeMap<String, SubsetMetrics>,
@@ -206,6 +209,7 @@ impl EvalSummary {
             all: summarize(&Vec::from_iter(answers)),
             categories: summarize_by(answers, |a| a.category.as_ref()),
             change: None,
+            not_comparable: None,
             fields: summarize_by(answers, |a| a.field.as_ref()),
             field_changes: BTreeMap::new(),
         }

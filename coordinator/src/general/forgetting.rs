@@ -212,6 +212,8 @@ impl CheckQuestions {
             config.train.precision = quorum_core::config::Precision::F32;
         }
         // Greedy responses depend on no seed.
+        // The check is part of the outcome, which is measured as the export will run.
+        config.model.int8 = false;
         config.run.seed = RunConfig::default().run.seed;
         config.data = make_rendered_data_section(&config.data, Path::new(""), true);
 

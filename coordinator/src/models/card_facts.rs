@@ -1,16 +1,14 @@
 //! Collects the facts for a model card from a run's ledger.
 
 use super::checkpoint::recorded_digest;
-use crate::show::card::Facts;
+use crate::show::card::{Facts, RowText};
 use quorum_core::config::RunConfig;
-use quorum_core::health::NoSignal;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_labels::teacher_answer::TeacherAnswer;
-use quorum_model::{Checkpoint, SaveDtype};
+use quorum_preflight::prepare::row_texts::{ROW_PREFILL, ROW_SYSTEM, RowTextKeys};
+use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
 use quorum_store::record::skipped::{self, Skipped};
-use quorum_store::rundir::compared::Comparisons;
-use quorum_store::rundir::forgetting::find_forgetting;
 use quorum_store::rundir::list_saved_steps;
 use std::path::Path;
 
@@ -20,8 +18,7 @@ pub(super) fn collect_facts(
     history: &History,
     row: &CheckpointRow,
     config: &RunConfig,
-    checkpoint: &Checkpoint,
-    dtype: SaveDtype,
+    findings: &Findings,
 ) -> anyhow::Result<Facts> {
     let recovery = recover(history, supervised_per_step(config))?;
     let evaluation = |version: u64| recovery.evaluations.get(&version);
@@ -52,24 +49,26 @@ pub(super) fn collect_facts(
         before: metrics(0),
         after: metrics(row.steps),
         gain,
-        compared: Comparisons::shown(run).find_outcomes(weights_sha256),
-        forgetting: find_forgetting(run, weights_sha256),
+        trained_test_rows: findings.test_rows.trained_on,
+        outcome: findings.conclude_step(row.steps),
+        compared: findings.list_comparisons(row.steps),
+        forgetting: findings.find_forgetting(row.steps),
         drift: recovery.assess_drift_after(points.len(), config, &list_saved_steps(run, &recovery.checkpoints)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
-        pool_steps: None,
-        adapter: false,
-        served: None,
-        serving_notes: Vec::new(),
-        serving_warnings: Vec::new(),
-        update_kept: None,
-        row_system: meta("row_system"),
-        row_prefill: meta("row_prefill"),
-        images: checkpoint.config.sees(),
-        dtype: dtype.torch_name().to_owned(),
+        row_system: read_row_text(history, ROW_SYSTEM),
+        row_prefill: read_row_text(history, ROW_PREFILL),
         quorum_version,
-        no_signal: NoSignal::find(points, config),
+        ..Facts::default()
     })
+}
+
+fn read_row_text(history: &History, keys: RowTextKeys) -> RowText {
+    match history.meta.get(keys.shared) {
+        Some(text) => RowText::Shared(text.clone()),
+        None if history.meta.contains_key(keys.present) => RowText::Own,
+        None => RowText::None,
+    }
 }
 
 /// Counts the rows that were skipped before training, for a run whose ledger lacks that count.

@@ -1,63 +1,116 @@
 //! Finds a run's checkpoint and verifies it against the ledger.
 
 use anyhow::{Context, bail, ensure};
+use quorum_cluster::logging::notify;
 use quorum_core::config::{self, RunConfig};
+use quorum_core::drift::Drift;
+use quorum_core::shell;
 use quorum_labels::evaluate::BestStep;
 use quorum_model::{Checkpoint, Partition, StoredWeights};
 use quorum_preflight::prepare::hash_model;
-use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
+use quorum_store::findings::Findings;
+use quorum_store::ledger::{CheckpointRow, History, Recovery, recover, supervised_per_step};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::list_saved_steps;
 use std::path::{Path, PathBuf};
 
-/// The value of `--step best`. No run has so many steps.
+/// The values of `--step best` and `--step last`. No run has so many steps.
 const BEST: u64 = u64::MAX;
+const LAST: u64 = u64::MAX - 1;
 
 pub(crate) fn parse_step(text: &str) -> Result<u64, &'static str> {
-    if text == "best" { Ok(BEST) } else { text.parse().map_err(|_| "give the number of a step, or `best`") }
+    match text {
+        "best" => Ok(BEST),
+        "last" => Ok(LAST),
+        number => number.parse().map_err(|_| "give the number of a step, `best` or `last`"),
+    }
 }
 
-/// The step with the best held-out accuracy, which must have a checkpoint.
-fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
+pub(super) fn is_chosen_by_test(step: Option<u64>) -> bool {
+    step == Some(BEST)
+}
+
+/// The run's settings and state, as its ledger has them.
+fn recover_run(history: &History) -> anyhow::Result<(RunConfig, Recovery)> {
     let config = config::from_toml(history.meta.get("config").map_or("", String::as_str), "the ledger")?;
-    let evaluations = recover(history, supervised_per_step(&config))?.evaluations;
+    let recovery = recover(history, supervised_per_step(&config))?;
+    Ok((config, recovery))
+}
+
+pub(crate) fn load_findings(run: &Path, history: &History) -> anyhow::Result<Findings> {
+    let (config, recovery) = recover_run(history)?;
+    Ok(Findings::new(run, &config, history, &recovery))
+}
+
+/// The step with the best held-out accuracy, which must have a checkpoint and be no worse than the start model.
+fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
+    let (_, Recovery { evaluations, .. }) = recover_run(history)?;
     let questions = history.meta.get("test_rows").and_then(|rows| rows.parse().ok()).unwrap_or(0);
+    let name = run.display();
     let Some(best) = BestStep::find(&evaluations, questions, 1..=history.committed()) else {
-        bail!("--step best: run {} has evaluated no trained step; that needs --test and eval.every", run.display())
+        bail!("--step best: run {name} has evaluated no trained step; that needs --test and eval.every")
     };
+    if let Some(start) = BestStep::find(&evaluations, questions, [0]).filter(|start| start.greedy > best.greedy) {
+        bail!(
+            "--step best: the start model of run {name} was the best, with {:.1} % against {:.1} % after step {}; keep \
+             it, or name a step",
+            100.0 * start.greedy,
+            100.0 * best.greedy,
+            best.step
+        );
+    }
     match BestStep::find(&evaluations, questions, list_saved_steps(run, &history.checkpoints())) {
         Some(saved) if saved.greedy == best.greedy => Ok(saved.step),
-        _ => bail!(
-            "--step best: step {} of run {} was the best, but has no checkpoint; checkpoint.keep_best = true keeps it",
-            best.step,
-            run.display()
-        ),
+        _ => bail!("--step best: step {} of run {name} was the best, but has no checkpoint; name a step", best.step),
     }
 }
 
-/// Returns the checkpoint of `step`, or by default the newest one on disk.
+/// Returns the checkpoint of `step`. By default, that is the last good one. If none is good, it is the newest, which may
+/// be measured but must not be used: see [`refuse_ruined_run`].
 pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow::Result<(CheckpointRow, PathBuf)> {
-    let step = if step == Some(BEST) { Some(find_best(run, history)?) } else { step };
-    let mut other_steps = Vec::new();
-    for row in &history.checkpoints() {
+    let name = shell::path(run);
+    let rows = history.checkpoints();
+    let Some(newest) = rows.first().map(|row| row.steps) else {
+        if let Some(why) = history.halted() {
+            bail!("run {name} has no checkpoint, because {why}");
+        }
+        bail!("run {name} has no checkpoint yet; resume it, and press Ctrl-C after a new step to save one")
+    };
+    let step = match step {
+        Some(BEST) => find_best(run, history)?,
+        Some(LAST) => newest,
+        Some(step) => step,
+        None => load_findings(run, history)?.find_good_step().filter(|&good| good > 0).unwrap_or(newest),
+    };
+
+    let saved_steps = list_saved_steps(run, &rows);
+    if let Some(row) = rows.into_iter().find(|row| row.steps == step && saved_steps.contains(&step)) {
         let dir = run.join("checkpoints").join(&row.name);
-        if !dir.is_dir() {
-            continue;
-        }
-        if step.is_none_or(|step| step == row.steps) {
-            return Ok((row.clone(), dir));
-        }
-        other_steps.push(row.steps.to_string());
+        return Ok((row, dir));
     }
-    match step {
-        Some(step) => {
-            bail!("run {} has no checkpoint of step {step}; it has: {}", run.display(), other_steps.join(", "))
-        }
-        None => {
-            let remedy = "resume it, and press Ctrl-C after a new step to save one";
-            bail!("run {} has no checkpoint yet; {remedy}", run.display())
-        }
-    }
+    let others = Vec::from_iter(saved_steps.iter().map(u64::to_string)).join(", ");
+    let others = if others.is_empty() { "none".to_owned() } else { others };
+    ensure!(
+        step != newest,
+        "the newest checkpoint of run {name}, that of step {step}, is missing; put it back, train those steps again \
+         with `quorum resume {name}`, or choose an older one with --step; it has: {others}"
+    );
+    bail!("run {name} has no checkpoint of step {step}; it has: {others}")
+}
+
+/// For a command that was given no step: fails if no checkpoint is from before the run harmed its model, and otherwise
+/// says if the newest is passed over.
+pub(crate) fn refuse_ruined_run(run: &Path, history: &History, findings: &Findings) -> anyhow::Result<()> {
+    let newest = history.checkpoints().first().map(|row| row.steps);
+    let Some(good) = findings.find_good_step().filter(|&good| Some(good) != newest) else { return Ok(()) };
+    let harm = if findings.drift.as_ref().is_some_and(Drift::has_begun) { "the drift" } else { "the sentinel's alarm" };
+    ensure!(
+        good > 0,
+        "run {} has no checkpoint from before {harm}; keep the start model, or insist with --step last",
+        shell::path(run)
+    );
+    notify(&format!("note: this takes step {good}, the last checkpoint from before {harm}; --step chooses another"));
+    Ok(())
 }
 
 /// The digest that the ledger records for a checkpoint's weights.
@@ -72,7 +125,7 @@ pub(crate) fn open_start_model(run: &Path, history: &History, path: &str, verb: 
         Path::new(path).exists(),
         "the start model of run {run} is no longer at {path}; put it back to {verb} the run, or record its new place \
          with `quorum resume {run} --model DIR`, adding --data PATH if the data has moved too",
-        run = quorum_core::shell::path(run)
+        run = shell::path(run)
     );
     let checkpoint = Checkpoint::open(Path::new(path)).context("model.path of the run")?;
     let files = hash_model(Path::new(path), &checkpoint, &Default::default())?;

@@ -87,10 +87,11 @@ pub struct ExportOptions {
     /// Default: the one on the PATH, beside llama-server, or in ./llama.cpp or ~/llama.cpp.
     #[arg(long, value_name = "PATH")]
     pub converter: Option<PathBuf>,
-    /// Number format of the weights; f16 and q8_0 are for gguf, whose default is f16.
-    #[arg(long, value_enum, default_value_t, default_value_if("format", "gguf", "f16"))]
-    pub dtype: Dtype,
-    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    /// Number format of the weights; f16 and q8_0 are for gguf. Default: bf16 (for gguf, f16) if that keeps nine tenths
+    /// of what training changed, and otherwise f32.
+    #[arg(long, value_enum)]
+    pub dtype: Option<Dtype>,
+    /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
     #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// Write only the LoRA adapters, in PEFT format, instead of the merged model.

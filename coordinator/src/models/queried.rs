@@ -1,13 +1,14 @@
 //! The model that `eval`, `ask` and `answer` query: that of `--model`, or a checkpoint of a run with the run's
 //! settings.
 
+use super::checkpoint;
 use super::export::Audience;
 use super::export_options::{Dtype, ExportOptions};
 use crate::options::RunOptions;
 use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, ensure};
 use quorum_core::RunConfig;
-use quorum_core::config::{DataSection, Precision, load_resolved, preset};
+use quorum_core::config::{DataSection, Precision, exported, load_resolved, preset};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 pub(crate) struct QueriedModel {
     request: RunRequest,
     run_dir: Option<PathBuf>,
-    /// The step of the run's checkpoint; `None` for the newest.
+    /// The step of the run's checkpoint; `None` for the last good one.
     step: Option<u64>,
     audience: Audience,
     options: RunOptions,
@@ -77,6 +78,18 @@ impl QueriedModel {
         Ok(configuration(&request)?)
     }
 
+    /// For a command that uses the model's answers: fails if the run has no good checkpoint and no step was named.
+    pub fn refuse_ruined_run(&self) -> anyhow::Result<()> {
+        let Some(run_dir) = self.run_dir.as_ref().filter(|_| self.step.is_none()) else { return Ok(()) };
+        let (history, _) = crate::runs::stored::read_run(run_dir)?;
+        checkpoint::refuse_ruined_run(run_dir, &history, &checkpoint::load_findings(run_dir, &history)?)
+    }
+
+    /// Whether the model is an export that brings its run's settings.
+    pub fn is_export(&self) -> bool {
+        self.options.model.as_ref().is_some_and(|dir| exported::has_settings(&dir.to_string_lossy()))
+    }
+
     /// The files that a command with these settings reads.
     pub fn inputs(&self, config: &RunConfig) -> Inputs {
         let choices = self.options.choices.as_ref().map(|file| &file.path);
@@ -96,7 +109,7 @@ impl QueriedModel {
     pub fn prepare_weights(&self, mut config: RunConfig, scratch: &Path) -> anyhow::Result<(String, RunConfig)> {
         let Some(run_dir) = &self.run_dir else { return Ok((config.model.path.clone(), config)) };
         let (history, _) = crate::runs::stored::read_run(run_dir)?;
-        let (row, _) = super::checkpoint::choose(run_dir, &history, self.step)?;
+        let (row, _) = checkpoint::choose(run_dir, &history, self.step)?;
         let export_dir = scratch.join("export");
         // An interrupted command may have left another checkpoint, or half of one.
         make_empty_dir(&export_dir).with_context(|| format!("cannot make {}", export_dir.display()))?;
@@ -106,7 +119,7 @@ impl QueriedModel {
             to: export_dir.join("model"),
             format: Default::default(),
             converter: None,
-            dtype: Dtype::F32,
+            dtype: Some(Dtype::F32),
             step: Some(row.steps),
             adapter: false,
             links: false,

@@ -60,7 +60,7 @@ pub struct RunOptions {
     pub(crate) schema_file: Option<SchemaFile>,
     /// Let another model vote on the labels: a contrastive model or VLM (hub name or folder), an OpenAI-compatible
     /// endpoint as URL#MODEL (key: QUORUM_VOTER_KEY), a file of answers, or an earlier run. Repeatable
-    /// (teacher.voters). Implies --recipe ensemble unless another is named.
+    /// (teacher.voters). Implies --recipe ensemble_replay unless another is named.
     #[arg(long, value_name = "VOTER")]
     pub voter: Vec<String>,
     /// Set a voter's share of the vote, from 0 to 1, instead of estimating it.

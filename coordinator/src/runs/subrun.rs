@@ -107,7 +107,9 @@ impl Subruns {
         if model.exists() {
             return Ok(());
         }
-        run_quietly(self.command()?.arg("export").arg(run).args(["--dtype", "f32", "--to"]).arg(model))
+        run_quietly(
+            self.command()?.arg("export").arg(run).args(["--step", "last", "--dtype", "f32", "--to"]).arg(model),
+        )
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) mod text;
 mod usage;
 mod voters;
 
-pub use facts::Facts;
+pub use facts::{Facts, RowText};
 pub use results::sharpening;
 pub(crate) use results::{ENOUGH_RETAINED, describe_rounding_loss};
 
@@ -93,7 +93,7 @@ fn list_method_tags(config: &RunConfig) -> Vec<&'static str> {
 fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &Facts) {
     let base = markdown(base);
     let _ = writeln!(out, "# {base}, trained with Quorum\n");
-    let outcome = facts.outcome();
+    let outcome = &facts.outcome;
     let _ = writeln!(
         out,
         "Result: **{}**: {}.\n\n{}\n",
@@ -101,6 +101,13 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
         outcome.in_brief(),
         describe_method(config, facts.pool_steps)
     );
+    if facts.is_chosen_by_test {
+        let _ = writeln!(
+            out,
+            "**This step was chosen for its accuracy on these same test rows**, so the result is partly luck. Confirm \
+             it on other questions.\n"
+        );
+    }
     if let Some(check) = facts.drift.as_ref().and_then(|drift| drift.find_drift_near(facts.steps)) {
         let _ = writeln!(out, "**Its run drifted:** {}.\n", check.describe());
     }
@@ -124,7 +131,8 @@ fn write_data(out: &mut String, config: &RunConfig, facts: &Facts) {
         let test = markdown(&display_name(&config.data.test));
         let _ = writeln!(
             out,
-            "| held out | {test} | {} | `{}` |",
+            "| {} | {test} | {} | `{}` |",
+            if facts.trained_test_rows == 0 { "held out" } else { "test" },
             or_unknown(&facts.test_rows),
             or_unknown(&facts.data_test)
         );
@@ -234,10 +242,10 @@ mod tests {
         for text in [&mut config.model.path, &mut data.train, &mut data.suffix, &mut config.template.system] {
             *text = odd.into();
         }
-        let text = card(&config, &Facts { row_system: odd.into(), ..Facts::default() });
+        let text = card(&config, &Facts { row_prefill: RowText::Shared(odd.into()), ..Facts::default() });
         let markup = |event| matches!(event, Event::Html(_) | Event::InlineHtml(_) | Event::Start(Tag::Link { .. }));
         assert!(!Parser::new(text.split_once("\n---\n").unwrap().1).any(markup), "{text}");
-        assert!(!text.contains('\x1b') && text.contains(&format!("system = {}", quote(odd))), "{text}");
+        assert!(!text.contains('\x1b') && text.contains("<img src=x> [b](c) TOKENS"), "{text}");
     }
 
     #[test]
@@ -265,7 +273,7 @@ mod tests {
             "| training | train.parquet | unknown |",
             "AutoModelForImageTextToText.from_pretrained(path",
             "vllm serve THIS_DIRECTORY --limit-mm",
-            "the results below do not hold",
+            "The chat template adds the run's prompt",
             "7 steps, 0 sampled responses",
         ] {
             assert!(text.contains(word), "{word}:\n{text}");

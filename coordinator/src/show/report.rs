@@ -4,15 +4,14 @@
 use quorum_core::config;
 use quorum_core::drift::Drift;
 use quorum_core::health::fields::FIELD_RULES;
-use quorum_core::health::{Health, Level, NoSignal, assess_with_fields};
+use quorum_core::health::{Health, Level, assess_with_fields};
 use quorum_labels::evaluate::{BestStep, EvalMetrics, Gains};
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::known::Summary;
 use quorum_labels::outcome::Outcome;
+use quorum_store::findings::Findings;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
-use quorum_store::rundir::compared::Comparisons;
-use quorum_store::rundir::forgetting::find_forgetting;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,6 +25,9 @@ pub struct EvalReport {
     /// What changed, with paired intervals.
     #[serde(default)]
     pub gain: Option<Gains>,
+    /// The test rows that are also in the training data.
+    #[serde(default)]
+    pub trained_on: u64,
 }
 
 /// The content of report.json.
@@ -57,6 +59,9 @@ pub struct Report {
     pub run_dir: String,
     /// Newest checkpoint, relative to the run directory.
     pub checkpoint: String,
+    /// The step that `export` takes by default, or 0 if it refuses. Absent if the run has no checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub export_step: Option<u64>,
     /// Times a coordinator was started for this run.
     pub epochs: u64,
     pub quarantined: u64,
@@ -81,7 +86,7 @@ pub struct Report {
     /// With a schema: the fields that collapsed in training, and any loss of valid JSON.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// With `checkpoint.keep_best`: the saved step with the highest held-out greedy accuracy.
+    /// With `eval.every`: the saved step with the highest held-out greedy accuracy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub best: Option<BestStep>,
     /// How many of the start model's clear answers the policy lost. Absent unless the run learns from its own vote.
@@ -111,7 +116,6 @@ pub fn report(
         (Some(first), Some(last)) if is_comparable => first.gain(last),
         _ => None,
     };
-    let evaluation_outcome = Outcome::from_gains(steps, gain, after.as_ref().map(|after| after.n));
 
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
     let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
@@ -124,21 +128,21 @@ pub fn report(
 
     let health = assess_with_fields(&recovery.points, &recovery.field_shares, &probes, &config);
     let of_fields = health.reasons.iter().filter(|reason| FIELD_RULES.contains(&reason.rule));
-    let no_signal = NoSignal::find(&recovery.points, &config);
     let dir = Path::new(run_dir);
     let saved_steps = quorum_store::rundir::list_saved_steps(dir, &recovery.checkpoints);
-    let drift = recovery.assess_drift(&config, &saved_steps);
+    let findings = Findings::new(dir, &config, history, &recovery);
+    let drift = findings.drift.clone();
+    let has_choice = config.checkpoint.keep_best && config.eval.every > 0;
     Ok(Report {
-        best: BestStep::find(&recovery.evaluations, questions, saved_steps).filter(|_| config.checkpoint.keep_best),
-        outcome: Comparisons::shown(dir)
-            .combine_outcomes(dir, &weights_sha256, evaluation_outcome)
-            .with_no_signal(no_signal),
-        forgetting: find_forgetting(dir, &weights_sha256),
+        best: BestStep::find(&recovery.evaluations, questions, saved_steps).filter(|_| has_choice),
+        outcome: findings.conclude(),
+        export_step: findings.find_good_step().map(|step| if findings.is_worth_using(step) { step } else { 0 }),
+        forgetting: findings.find_forgetting(findings.choose_main_step()),
         warnings: of_fields.map(|reason| reason.text.clone()).collect(),
         verdict: describe_health(health.with_drift(drift.as_ref())),
         drift,
         halted: history.halted().unwrap_or_default().to_owned(),
-        eval: EvalReport { before, after, gain },
+        eval: EvalReport { before, after, gain, trained_on: findings.test_rows.trained_on },
         steps,
         extended_from: config.run.extended_from,
         seconds: history.seconds,

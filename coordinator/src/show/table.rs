@@ -7,6 +7,7 @@ use super::report::{EvalReport, Report};
 use quorum_core::drift::Drift;
 use quorum_core::text::{count, duration};
 use quorum_labels::evaluate::FieldAccuracy;
+use quorum_labels::outcome::Level;
 use std::fmt::Write;
 
 /// Width at which prose is wrapped, in columns.
@@ -14,13 +15,7 @@ const WIDTH: usize = 80;
 
 /// The table as text.
 pub fn table(report: &Report) -> String {
-    let mut outcome = report.outcome.clone();
-    if let Some(drift) = report.drift.as_ref().filter(|drift| drift.has_drifted() && drift.good_step > 0) {
-        outcome.next =
-            outcome.next.replacen("compare RUN_DIR", &format!("compare RUN_DIR --step {}", drift.good_step), 1);
-    }
-    let outcome = outcome.in_run(report.run_dir.as_ref());
-    let mut lines = outcome.lines();
+    let mut lines = report.outcome.clone().in_run(report.run_dir.as_ref()).lines();
     lines.splice(1..1, report.warnings.iter().map(|warning| format!("warning: {warning}")));
     let outcome_lines: Vec<String> = lines.iter().flat_map(|line| wrap_words(line, WIDTH)).collect();
     // Writing to a String cannot fail, so the parts ignore the result of `writeln!`.
@@ -34,20 +29,23 @@ pub fn table(report: &Report) -> String {
     out
 }
 
-/// Says first of all that the model has drifted, and what to use instead.
+/// The run's drift, if it has drifted and no gain on the test overrules that.
+fn find_standing_drift(report: &Report) -> Option<&Drift> {
+    let is_overruled = report.outcome.level == Level::Improved && report.outcome.step == Some(report.steps);
+    report.drift.as_ref().filter(|drift| drift.has_drifted() && !is_overruled)
+}
+
+/// Says first of all that the model has drifted. The outcome and the paths say what to use instead.
 fn write_drift_warning(out: &mut String, report: &Report) {
-    let Some(drift) = report.drift.as_ref().filter(|drift| drift.has_drifted()) else { return };
+    let Some(drift) = find_standing_drift(report) else { return };
     write_paragraph(out, &format!("drifted: {}", drift.line));
-    write_paragraph(out, drift.advise());
-    if let Some(command) = drift.format_export_command(report.run_dir.as_ref()) {
-        let _ = writeln!(out, "  {command}");
-    }
     let _ = writeln!(out);
 }
 
 fn write_accuracy(out: &mut String, eval: &EvalReport) {
     let (Some(before), Some(after)) = (&eval.before, &eval.after) else { return };
-    let _ = writeln!(out, "held-out accuracy, % [95 % interval], n = {}", after.n);
+    let rows = if eval.trained_on == 0 { "held-out" } else { "test" };
+    let _ = writeln!(out, "{rows} accuracy, % [95 % interval], n = {}", after.n);
     if before.valid.is_some() {
         let _ = writeln!(out, "both models write whole objects here, and invalid JSON counts as wrong");
     }
@@ -86,8 +84,12 @@ fn write_training_summary(out: &mut String, report: &Report) {
     if !report.verdict.is_empty() && !report.outcome.nothing_learned && !is_said_first {
         write_paragraph(out, &format!("training stability: {}", report.verdict));
     }
-    if let Some(drift) = report.drift.as_ref().filter(|drift| !drift.has_drifted()) {
-        write_paragraph(out, &format!("drift check: {}", drift.line));
+    if let Some(drift) = report.drift.as_ref().filter(|_| find_standing_drift(report).is_none()) {
+        let line = match drift.checks.last().filter(|_| drift.has_drifted()) {
+            Some(check) => format!("{}; the gain on the test overrules that", check.describe()),
+            None => drift.line.clone(),
+        };
+        write_paragraph(out, &format!("drift check: {line}"));
     }
     if !report.halted.is_empty() {
         write_with_commands(out, &report.halted);
@@ -136,10 +138,16 @@ fn write_paths(out: &mut String, report: &Report) {
     let _ = writeln!(out, "metrics        {}/metrics.jsonl", report.run_dir);
     if !report.checkpoint.is_empty() && !report.outcome.nothing_learned {
         let _ = writeln!(out, "checkpoint     {}/{}", report.run_dir, report.checkpoint);
-        if !report.drift.as_ref().is_some_and(Drift::has_drifted) {
+        if let Some(step) = report.export_step.filter(|&step| step > 0) {
+            if step != report.steps {
+                let _ = writeln!(out, "last good step {step}, which `export`, `eval`, `answer` and `ask` take");
+            }
             let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
         }
-        if let Some(best) = report.best {
+        let start_accuracy = report.eval.before.as_ref().map_or(0.0, |start| start.greedy);
+        if let Some(best) =
+            report.best.filter(|best| best.greedy >= start_accuracy && Some(best.step) != report.export_step)
+        {
             let _ = writeln!(out, "best step      {}, with {:.1} % greedy", best.step, 100.0 * best.greedy);
             let _ = writeln!(out, "               quorum export {quoted_dir} --step best --to DIR");
         }
@@ -196,7 +204,8 @@ mod tests {
             drift: None,
             known_labels: None,
             forgetting: None,
-            eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None },
+            eval: EvalReport { before: Some(metrics(0.7)), after: Some(metrics(0.8)), gain: None, trained_on: 0 },
+            export_step: Some(1),
             verdict: "watch: responses shrank".into(),
             outcome: Default::default(),
             halted: String::new(),

@@ -53,6 +53,5 @@ impl crate::record::step_metrics::Responses {
 impl crate::rundir::compared::Comparisons {
     quorum_core::renamed! {
         fn of_weights(self: &Self, weights_sha256: &str) -> Vec<Outcome> = Self::find_outcomes;
-        fn of_run(self: &Self, run_dir: &Path, weights_sha256: &str, own: Outcome) -> Outcome = Self::combine_outcomes;
     }
 }

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod deprecated;
+pub mod findings;
 pub mod ledger;
 pub mod mirror;
 pub mod record;

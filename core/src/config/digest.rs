@@ -2,8 +2,8 @@
 //! Keys added later leave the digests of older runs unchanged.
 
 use super::{
-    CacheSection, CheckpointSection, ClusterSection, ForgettingSection, Reduction, ReplaySection, RolloutSection,
-    RunConfig, SentinelSection, TeacherSection,
+    CacheSection, CheckpointSection, ClusterSection, ForgettingSection, OnTrip, Reduction, ReplaySection,
+    RolloutSection, RunConfig, SentinelSection, TeacherSection,
 };
 use crate::objective::Correction;
 use crate::reward::RewardFunction;
@@ -37,9 +37,9 @@ pub fn digest(config: &RunConfig) -> String {
     c.teacher.extra_body = String::new();
     // These timeouts are pinned so that existing digests stay valid.
     c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
-    c.checkpoint = CheckpointSection::default();
+    c.checkpoint = CheckpointSection { keep_best: false, ..CheckpointSection::default() };
     // The sentinel may be reconfigured on resume; its earlier actions are in the ledger.
-    c.sentinel = SentinelSection { drift: false, ..SentinelSection::default() };
+    c.sentinel = SentinelSection { on_trip: OnTrip::Note, drift: false, ..SentinelSection::default() };
     c.cache = CacheSection::default();
     c.forgetting = ForgettingSection::default();
     // The replayed questions and their answers are stored in the ledger.

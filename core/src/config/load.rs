@@ -3,7 +3,7 @@
 use super::error::ConfigError;
 use super::merge::{at, flatten, merge, put};
 use super::overlay::Overlay;
-use super::{RunConfig, foreign, methods, presets, prompt_files, recipes, younger};
+use super::{RunConfig, exported, foreign, methods, presets, prompt_files, recipes, younger};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -167,7 +167,8 @@ fn gather(base: BaseSettings, overrides: &[String]) -> Gathered {
     };
     let mut table = known.clone();
     let has_file = !matches!(base, BaseSettings::Given(None));
-    let first_unresolved = usize::from(matches!(base, BaseSettings::Resolved(_)));
+    let is_resolved = matches!(base, BaseSettings::Resolved(_));
+    let first_unresolved = usize::from(is_resolved);
     let foreign::Translated { mut overlays, remarks } = read_overlays(base, overrides, &known, &mut mistakes);
     overlays.iter_mut().skip(first_unresolved).for_each(Overlay::normalize_sources);
     let prompt_files = prompt_files::resolve(&mut overlays, first_unresolved, &mut mistakes);
@@ -182,7 +183,12 @@ fn gather(base: BaseSettings, overrides: &[String]) -> Gathered {
         None
     });
     let by_steps = counts_steps(base.iter().chain(&overlays), &mut mistakes);
-    if let Some(Overlay { table: settings, origin }) = base {
+    // A run's stored configuration has every key, so its start model has nothing to add.
+    let of_model = exported::read(if is_resolved { &[] } else { &overlays }).unwrap_or_else(|e| {
+        mistakes.push(e);
+        None
+    });
+    for Overlay { table: settings, origin } in base.into_iter().chain(of_model) {
         merge(&mut table, settings, &known, "", &origin, &mut mistakes);
     }
     presets::apply(&mut table, overlays.iter().map(|o| &o.table));

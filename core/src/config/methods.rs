@@ -3,6 +3,7 @@
 
 use super::error::ConfigError;
 use super::overlay::Overlay;
+use super::{ObjectiveKind, merge};
 use std::sync::LazyLock;
 use toml::Value;
 
@@ -61,14 +62,13 @@ fn read_summary(recipe: &str) -> String {
 }
 
 /// Inserts the settings of the last requested method (`recipe = NAME`) just below the source that requested it, and
-/// returns its name and preset. If none is requested, voters imply `ensemble`, at a lower priority than every source.
+/// returns its name and preset. If none is requested, voters imply one, at a lower priority than every source.
 pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str, &'static str)>, ConfigError> {
     let mut requested = None;
     for (at, overlay) in overlays.iter_mut().enumerate() {
         requested = overlay.table.remove("recipe").map(|name| (at, name)).or(requested);
     }
-    let voters = overlays.iter().rev().find_map(|overlay| overlay.table.get("teacher")?.get("voters")?.as_array());
-    let implied = voters.is_some_and(|voters| !voters.is_empty()).then(|| (0, Value::from("ensemble")));
+    let implied = find_implied(overlays).map(|name| (0, Value::from(name)));
     let Some((at, name)) = requested.or(implied) else { return Ok(None) };
     let name = if let Value::String(name) = name { name } else { name.to_string() };
     let wanted = name.replace('-', "_");
@@ -81,9 +81,17 @@ pub(super) fn apply(overlays: &mut Vec<Overlay>) -> Result<Option<(&'static str,
     Ok(Some((name, preset)))
 }
 
+/// The method that voters imply. It has replay, unless the user chose an objective that cannot replay.
+fn find_implied(overlays: &[Overlay]) -> Option<&'static str> {
+    let find_last = |key| overlays.iter().rev().find_map(|overlay| merge::at(&overlay.table, key));
+    find_last("teacher.voters")?.as_array().filter(|voters| !voters.is_empty())?;
+    let objective = find_last("objective.kind").and_then(|kind| kind.clone().try_into::<ObjectiveKind>().ok());
+    Some(if objective.is_some_and(ObjectiveKind::samples) { "ensemble" } else { "ensemble_replay" })
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::{ObjectiveKind, RunConfig, load};
+    use super::super::{RunConfig, load};
     use super::*;
     use crate::reward::RewardSource;
 
@@ -123,7 +131,6 @@ mod tests {
             "teacher.temperature=0.7",
             "view.count=1",
             "view.rotate_options=true",
-            "sentinel.on_trip=stop",
         ];
         let mut measured = with(&[&own[..], &benchmark].concat());
         let recipe = with(&[&own[..], &["recipe=mm_upt_choices"]].concat());

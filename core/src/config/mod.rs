@@ -1,11 +1,12 @@
-//! The one typed configuration of a run, for all processes: the method's defaults < recipe (`--preset`) < file <
-//! `QUORUM_SET` < `--set key=value`.
+//! The one typed configuration of a run, for all processes: the method's defaults < recipe (`--preset`) < an exported
+//! model's own settings < file < `QUORUM_SET` < `--set key=value`.
 
 mod aliases;
 mod deadlines;
 mod digest;
 mod error;
 mod explain;
+pub mod exported;
 mod extend;
 mod foreign;
 mod hints;
@@ -107,6 +108,11 @@ impl RunConfig {
         self.rollout.reward == RewardSource::Function && self.rollout.ground_truth == truth
     }
 
+    /// Whether the user's own code rewards the responses, whether or not Quorum finds an answer in them.
+    pub fn rewards_by_program(&self) -> bool {
+        matches!(self.rollout.reward, RewardSource::Command | RewardSource::Function) && !self.gates()
+    }
+
     /// Whether the training data's labels reach the rewards.
     #[doc(hidden)]
     pub fn rewards_by_labels(&self) -> bool {
@@ -162,7 +168,8 @@ impl RunConfig {
         self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || self.has_test() || relabels)
     }
 
-    fn has_test(&self) -> bool {
+    /// Whether the run evaluates its model on labelled questions.
+    pub fn has_test(&self) -> bool {
         self.eval.enabled && !self.data.test.is_empty()
     }
 

@@ -168,32 +168,24 @@ impl Drift {
         (nearest.has_drifted() && step > self.good_step).then_some(*nearest)
     }
 
-    /// The command that exports the last checkpoint from before the drift, if there is one.
-    pub fn format_export_command(&self, run_dir: &Path) -> Option<String> {
-        let step = self.good_step;
-        (step > 0).then(|| format!("quorum export {} --step {step} --to DIR", shell::path(run_dir)))
-    }
-
-    /// Which model to use instead of a drifted one. The export command follows it, if there is one.
-    pub fn advise(&self) -> &'static str {
-        if self.good_step == 0 {
-            "no checkpoint is known to be from before the drift began: use the start model, or train again with a lower \
-             optim.learning_rate"
-        } else {
-            "the last checkpoint from before the drift began is kept, though it need not be better than the start model"
-        }
-    }
-
     /// Whether the newest check has lost too much to be advised.
     pub fn has_begun(&self) -> bool {
         self.checks.last().is_some_and(|check| check.lost_share() >= GOOD_SHARE)
     }
 
-    /// The advice and its command in one line.
+    /// Which model to use instead of a drifted one, with the command that exports it.
     pub fn advise_with_command(&self, run_dir: &Path) -> String {
-        match self.format_export_command(run_dir) {
-            Some(command) => format!("{}: {command}", self.advise()),
-            None => self.advise().to_owned(),
+        match self.good_step {
+            0 => {
+                "no checkpoint is known to be from before the drift began: use the start model, or train again with a \
+                  lower optim.learning_rate"
+                    .to_owned()
+            }
+            step => format!(
+                "the last checkpoint from before the drift began is kept, though it need not be better than the start \
+                 model: quorum export {} --step {step} --to DIR",
+                shell::path(run_dir)
+            ),
         }
     }
 }

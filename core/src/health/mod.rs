@@ -7,7 +7,7 @@
 //!
 //! - `missing`
 //!   - Failing: more than half of the responses have no answer, beyond a standard error.
-//!   - Watch: more than half.
+//!   - Watch: more than half. Neither applies if the user's own code gives the rewards.
 //! - `cut_off`
 //!   - Failing: more than half are cut off at `rollout.max_new_tokens`, likewise.
 //!   - Watch: more than half.

@@ -6,7 +6,7 @@ use super::point::{Point, Probe, anchor_retention, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::{FAR, STANDING};
-use super::{Level, Reason, SPREAD, assess_steps, ends, is_early, window};
+use super::{Level, NoSignal, Reason, SPREAD, assess_steps, ends, is_early, window};
 use crate::config::RunConfig;
 
 /// Rules that can report a run as collapsing or failing.
@@ -151,6 +151,11 @@ impl Sentinel {
         first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }
 
+    /// Whether no step has had anything to train on. Distillation needs no rewards that differ.
+    pub fn has_learned_nothing(&self, config: &RunConfig) -> bool {
+        !config.objective.distils() && NoSignal::find(&self.points, config).is_some()
+    }
+
     /// The rollbacks so far.
     pub fn rollbacks(&self) -> &Rollbacks {
         &self.rollbacks
@@ -290,6 +295,20 @@ mod tests {
         // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20.
         // Steps 31 to 33 are the last within a tenth of that.
         assert_eq!(follow(&(1..=90).map(point).collect::<Vec<_>>(), &[]), (Some((59, "drift")), 33));
+    }
+
+    #[test]
+    fn a_program_needs_no_answers_that_quorum_can_read_but_it_needs_rewards_that_differ() {
+        let mut config = RunConfig::default();
+        config.rollout.reward = crate::reward::RewardSource::Function;
+        let trip = |used: f64| {
+            let unread = Point { groups: Some(32.0), answered: Some(0.0), used: Some(used), ..Point::default() };
+            let mut sentinel = Sentinel::default();
+            (0..12).for_each(|_| sentinel.add(unread, &[], &config));
+            (sentinel.bad().map(|(_, reason)| reason.rule), sentinel.has_learned_nothing(&config))
+        };
+        assert_eq!(trip(20.0), (None, false));
+        assert_eq!(trip(0.0), (Some("nothing_learned"), true));
     }
 
     #[test]

@@ -19,7 +19,12 @@ pub const ANOTHER_MODEL: f64 = 10.0;
 pub(super) fn judge(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
     no_question(recent, found);
     skipped_prompts(recent, found);
-    missing(recent, c, found);
+    if c.rewards_by_program() {
+        // The program reads the responses itself, so it does not matter whether Quorum finds answers in them.
+        found.0.retain(|reason| !["missing", "falling_apart"].contains(&reason.rule));
+    } else {
+        missing(recent, c, found);
+    }
     cut_off(recent, found);
     dropped(points, recent, c, found);
     scattered(recent, c, found);
@@ -212,19 +217,23 @@ fn same_answers(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut R
 
 /// The rule for steps in which no group had different rewards, if no other rule explains it.
 fn nothing_learned(points: &[Point], recent: &[Point], c: &RunConfig, found: &mut Reasons) {
-    let explained = ["missing", "dropped", "scattered", "unanimous", "set_aside"].iter().any(|rule| found.has(rule));
     // Return before scanning the whole run if possible, since the sentinel calls this after every step.
-    if explained || groups(recent) < ENOUGH || sum(recent, |p| p.used) != Some(0.0) {
+    if groups(recent) < ENOUGH || sum(recent, |p| p.used) != Some(0.0) {
         return;
     }
     let ever = sum(points, |p| p.used).unwrap_or(0.0);
+    let level = if ever == 0.0 { Level::Failing } else { Level::Watch };
+    let causes = ["missing", "dropped", "scattered", "unanimous", "set_aside"];
+    if found.0.iter().any(|reason| causes.contains(&reason.rule) && reason.level >= level) {
+        return;
+    }
     let last = match recent.len() {
         1 => "last step".to_owned(),
         n => format!("last {n} steps"),
     };
     let seen = format!("no group of the {last} had different rewards, so nothing was learned");
     let (keys, text) = with_observation(&seen, advice::no_signal(c));
-    found.add("nothing_learned", level(Level::Failing, ever == 0.0, true), keys, text);
+    found.add("nothing_learned", Some(level), keys, text);
 }
 
 fn noise(recent: &[Point], found: &mut Reasons) {

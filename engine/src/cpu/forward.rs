@@ -222,7 +222,7 @@ mod tests {
         let checkpoint = Checkpoint::open(&dir).unwrap();
         let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, train).unwrap();
         let plan = Plan::new(&checkpoint.config, &parts).unwrap();
-        let picture = EncodedImage { grid: [1, 2, 2], patches: Vec::new().into() };
+        let picture = EncodedImage::new([1, 2, 2], Vec::new().into());
         let mut batch = TokenBatch::default();
         if image {
             batch.images.push(&picture);

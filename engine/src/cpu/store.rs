@@ -60,7 +60,7 @@ impl Table {
 #[derive(Debug, Default)]
 pub struct Frozen {
     vectors: Table,
-    /// The part of a matrix that is held in `int8` is never written, so it takes no memory.
+    /// The part of a matrix that is held only in `int8` is never written, so it takes no memory.
     panels: Numbers,
     /// The matrices that are held in 8 bits, by their start in the frozen layout.
     int8: BTreeMap<usize, Columns>,
@@ -128,6 +128,8 @@ pub struct Filler {
     /// Frozen linears by the start of their weight.
     linears: Vec<Matrix>,
     bf16: bool,
+    /// Whether the matrices in 8 bits are also held in full precision.
+    pub keeps_full_precision: bool,
     seen: HashSet<String>,
     threads: usize,
 }
@@ -156,7 +158,7 @@ impl Filler {
             embedding: location,
             tokens: embedding,
         };
-        Self { frozen, linears, bf16, seen: HashSet::new(), threads }
+        Self { frozen, linears, bf16, keeps_full_precision: false, seen: HashSet::new(), threads }
     }
 
     /// Allocates the matrices that `plan` holds in 8 bits. Tensors that were put before must be put again.
@@ -177,10 +179,15 @@ impl Filler {
         let linear = self.linears.iter().find(|m| m.param.range.contains(&entry.range.start));
         if let Some(m) = linear {
             let first = (entry.range.start - m.param.range.start) / m.n_in;
-            match (self.frozen.int8.get_mut(&m.param.range.start), &mut self.frozen.panels) {
-                (Some(columns), _) => quantise(m, first, tensor, self.bf16, columns),
-                (_, Numbers::F32(v)) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
-                (_, Numbers::Bf16(v)) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
+            let int8 = self.frozen.int8.get_mut(&m.param.range.start);
+            if int8.is_none() || self.keeps_full_precision {
+                match &mut self.frozen.panels {
+                    Numbers::F32(v) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
+                    Numbers::Bf16(v) => pack(m, first, tensor, &mut v[m.at..m.at + m.panel_len()], self.threads),
+                }
+            }
+            if let Some(columns) = int8 {
+                quantise(m, first, tensor, self.bf16, columns);
             }
         } else if entry.range == self.frozen.tokens {
             match &mut self.frozen.rows {

@@ -58,8 +58,18 @@ impl Plan {
             return Ok(Some(rows));
         };
 
-        let outputs =
-            frozen.outputs(images, |uncached| self.encode_each(tower, weights, uncached, buffers, keep, scratch))?;
+        let mut outputs = vec![Vec::new(); 1 + tower.deepstack.len()];
+        for alike in images.chunk_by(|a, b| a.needs_full_precision == b.needs_full_precision) {
+            let (tower, frozen) = match &self.full_precision_tower {
+                Some(full) if alike[0].needs_full_precision => (&full.vision, &full.frozen),
+                _ => (tower, &**frozen),
+            };
+            let encode =
+                |uncached: &[&EncodedImage]| self.encode_each(tower, weights, uncached, buffers, keep, scratch);
+            for (all, tokens) in outputs.iter_mut().zip(frozen.outputs(alike, encode)?) {
+                all.extend(tokens);
+            }
+        }
         buffers.deep.resize_with(tower.deepstack.len(), ProjectorBuffers::default);
         for (buffer, tokens) in buffers.outputs().zip(outputs) {
             buffer.reserve_slice(tokens.len()).copy_from_slice(&tokens);

@@ -4,10 +4,12 @@
 use crate::device::{Device, Devices};
 use crate::error::EngineError;
 use crate::kernels::numbers::Element;
+use crate::plan::VisionPlan;
 use quorum_model::feature_cache::{FeatureCache, Key};
 use quorum_model::memo::Memo;
 use quorum_model::{EncodedImage, Entry, ModelConfig, Partition, RawTensor, VisionConfig};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Stands for the kernels in every key: the digest of the fixtures' outputs, which a test keeps current.
@@ -26,10 +28,17 @@ pub type Embeddings = Result<Vec<Vec<f32>>, EngineError>;
 pub struct FrozenTower {
     config: VisionConfig,
     /// With the hash of all that outputs depend on besides the image.
-    cache: Option<(FeatureCache, Key)>,
+    cache: Option<(Arc<FeatureCache>, Key)>,
     /// The digest of all frozen weights, if it is known.
     weights_digest: Option<String>,
     passes: AtomicU64,
+}
+
+/// A frozen tower in full precision, beside the same tower in 8 bits.
+#[derive(Debug)]
+pub struct FullPrecisionTower {
+    pub vision: VisionPlan,
+    pub frozen: FrozenTower,
 }
 
 impl FrozenTower {
@@ -115,10 +124,9 @@ impl FrozenTower {
 /// Hashes a frozen tower's weights while they are loaded.
 pub struct TowerLoader {
     config: VisionConfig,
-    pub cache: Option<FeatureCache>,
+    pub cache: Option<Arc<FeatureCache>>,
     /// Whether matrices are held as bf16.
     bf16: bool,
-    pub int8: bool,
     backend: String,
     tensors: BTreeMap<String, Option<Key>>,
     known: Option<KnownWeights>,
@@ -146,7 +154,7 @@ impl TowerLoader {
             Device::Cuda(_) => format!("cuda {:?}", parts.precision),
             first => Devices::from(first).describe(),
         };
-        Some(Self { config, cache: None, bf16, int8: false, backend, tensors, known: None })
+        Some(Self { config, cache: None, bf16, backend, tensors, known: None })
     }
 
     pub fn recall_hashes(&mut self, digest: &str, parts: &Partition, memo: Memo) {
@@ -187,13 +195,14 @@ impl TowerLoader {
         *hash = Some(hasher.finalize());
     }
 
-    pub fn finish(self) -> FrozenTower {
-        let hashes = self.list_hashes();
-        let Self { config, cache, int8, backend, known, .. } = self;
+    /// The tower, computing in 8 bits or not.
+    pub fn build(&self, int8: bool) -> FrozenTower {
+        let Self { config, backend, .. } = self;
         let arithmetic = if int8 { INT8_ARITHMETIC } else { ARITHMETIC };
-        let key = hashes.map(|hashes| blake3::hash(format!("{arithmetic} {backend} {config:?} {hashes}").as_bytes()));
-        let weights_digest = known.map(|known| known.digest);
-        FrozenTower { config, cache: cache.zip(key), weights_digest, passes: AtomicU64::new(0) }
+        let to_key = |hashes| blake3::hash(format!("{arithmetic} {backend} {config:?} {hashes}").as_bytes());
+        let cache = self.cache.clone().zip(self.list_hashes().map(to_key));
+        let weights_digest = self.known.as_ref().map(|known| known.digest.clone());
+        FrozenTower { config: config.clone(), cache, weights_digest, passes: AtomicU64::new(0) }
     }
 }
 

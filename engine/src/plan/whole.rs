@@ -4,7 +4,7 @@ use super::tower;
 use crate::error::EngineError;
 use crate::plan::contrast::Contrast;
 use crate::plan::finder::{Finder, Sizes};
-use crate::plan::frozen_tower::FrozenTower;
+use crate::plan::frozen_tower::{FrozenTower, FullPrecisionTower};
 use crate::plan::{Adapter, Block, Linear, Matrix, Norm, Param, VisionPlan};
 use quorum_model::{ModelConfig, Partition, TextConfig};
 use std::sync::Arc;
@@ -16,6 +16,8 @@ pub struct Plan {
     pub vision: Option<VisionPlan>,
     /// Set, once the weights are loaded, if nothing of the tower is trained.
     pub frozen_tower: Option<Arc<FrozenTower>>,
+    /// For the images that must not be computed in 8 bits, if the loader was asked to keep it.
+    pub full_precision_tower: Option<Arc<FullPrecisionTower>>,
     /// Adds scale · B·A·x to each image token x, after the tower and its cache.
     pub projector_adapter: Option<Adapter>,
     /// Token embedding \[vocab, hidden\].
@@ -51,7 +53,19 @@ impl Plan {
         }
         let config = config.clone();
         let sizes = f.sizes();
-        Ok(Self { config, vision, frozen_tower: None, projector_adapter, embed, blocks, norm, head, contrast, sizes })
+        Ok(Self {
+            config,
+            vision,
+            frozen_tower: None,
+            full_precision_tower: None,
+            projector_adapter,
+            embed,
+            blocks,
+            norm,
+            head,
+            contrast,
+            sizes,
+        })
     }
 
     /// Every linear layer.

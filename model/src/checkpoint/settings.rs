@@ -6,6 +6,7 @@ use crate::error::ModelError;
 use crate::json::{parse_object, to_text};
 use crate::pixels::ImageProcessor;
 use crate::processor::image_settings;
+use crate::template::PromptFrame;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -36,14 +37,18 @@ impl Checkpoint {
         }
         let defaults = self.processor.template_defaults();
         if !defaults.is_empty() {
-            if let Some(source) = files.get_mut("chat_template.jinja") {
-                source.splice(..0, defaults.bytes());
-            }
-            for name in [PROCESSOR, "chat_template.json", "tokenizer_config.json"] {
-                edit(&mut files, name, |map| prepend(map.get_mut("chat_template"), &defaults))?;
-            }
+            edit_templates(&mut files, &|source| format!("{defaults}{source}"))?;
         }
         Ok(files)
+    }
+
+    /// The same checkpoint with chat templates that put `frame` around each question.
+    ///
+    /// # Errors
+    /// A file that has to change is not a JSON object.
+    pub fn with_prompt_frame(mut self, frame: &PromptFrame) -> Result<Self, ModelError> {
+        edit_templates(&mut self.side_files, &|source| frame.add_to(source))?;
+        Ok(self)
     }
 
     /// The same checkpoint with the generation settings of a greedy evaluation.
@@ -85,11 +90,22 @@ fn set_sizes(map: &mut Map<String, Value>, images: &ImageProcessor) {
     map.insert("size".into(), json!({"shortest_edge": images.min_pixels, "longest_edge": images.max_pixels}));
 }
 
-/// Puts `text` before a template, or before each of a list of named ones.
-fn prepend(template: Option<&mut Value>, text: &str) {
+/// Changes the chat template in every file that has one.
+fn edit_templates(files: &mut Files, change: &dyn Fn(&str) -> String) -> Result<(), ModelError> {
+    if let Some(source) = files.get_mut("chat_template.jinja") {
+        *source = change(&String::from_utf8_lossy(source)).into_bytes();
+    }
+    for name in [PROCESSOR, "chat_template.json", "tokenizer_config.json"] {
+        edit(files, name, |map| edit_template(map.get_mut("chat_template"), change))?;
+    }
+    Ok(())
+}
+
+/// Changes a template, or each of a list of named ones.
+fn edit_template(template: Option<&mut Value>, change: &dyn Fn(&str) -> String) {
     match template {
-        Some(Value::String(source)) => source.insert_str(0, text),
-        Some(Value::Array(named)) => named.iter_mut().for_each(|one| prepend(one.get_mut("template"), text)),
+        Some(Value::String(source)) => *source = change(source),
+        Some(Value::Array(named)) => named.iter_mut().for_each(|one| edit_template(one.get_mut("template"), change)),
         _ => {}
     }
 }

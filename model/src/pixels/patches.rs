@@ -15,12 +15,18 @@ pub struct EncodedImage {
     /// `[t·h·w, channels·temporal·patch·patch]` row-major; rows are ordered by merge window (window row, window column,
     /// row, column inside).
     pub patches: Patches,
+    /// Asks an engine that holds its tower both in 8 bits and in full precision for the latter.
+    pub needs_full_precision: bool,
 }
 
 impl EncodedImage {
+    pub fn new(grid: [usize; 3], patches: Patches) -> Self {
+        Self { grid, patches, needs_full_precision: false }
+    }
+
     /// An image that the checkpoint's own processor will turn into at most `tokens` tokens.
     pub(crate) fn for_processor(image: RgbImage, tokens: usize) -> Self {
-        Self { grid: [1, 1, tokens], patches: Patches(Held::Unprocessed(image)) }
+        Self::new([1, 1, tokens], Patches(Held::Unprocessed(image)))
     }
 
     /// The image, if it is left to the checkpoint's own processor. `grid` then counts tokens.

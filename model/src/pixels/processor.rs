@@ -199,7 +199,7 @@ impl ImageProcessor {
             Some(tiling) => tiling.crops(image),
             None => vec![resize_bicubic(image, grid[2] * self.patch_size, grid[1] * self.patch_size)],
         };
-        Ok(resized.into_iter().map(|crop| EncodedImage { grid, patches: Patches::from_image(crop, self) }).collect())
+        Ok(resized.into_iter().map(|crop| EncodedImage::new(grid, Patches::from_image(crop, self))).collect())
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn template_source(files: &BTreeMap<String, Vec<u8>>, vision: bool) -
             source.len()
         )));
     }
-    Ok(source)
+    Ok(super::frame::remove_frame(&source))
 }
 
 fn find(files: &BTreeMap<String, Vec<u8>>, vision: bool) -> Result<String, ModelError> {

@@ -2,8 +2,8 @@
 
 use crate::{FIXTURES, fixture};
 use quorum_core::config::{RunConfig, Thinking};
-use quorum_model::rounding::retained_in_bf16;
-use quorum_model::{Checkpoint, SaveDtype};
+use quorum_model::rounding::{Half, measure_retained};
+use quorum_model::{Checkpoint, PromptFrame, SaveDtype};
 use serde_json::Value;
 
 #[test]
@@ -48,6 +48,32 @@ fn rounding_keeps_only_whole_steps_of_an_update() {
     model.save(dir.path(), &vec![1.0; model.layout.total()], SaveDtype::Bf16).unwrap();
     let base = Checkpoint::open(dir.path()).unwrap();
     // Above 1, bf16 has steps of 1/128.
-    let retained = |steps: f32| retained_in_bf16(&base, &vec![1.0 + steps / 128.0; base.layout.total()]).unwrap();
-    assert_eq!([0.0, 0.25, 0.75, 1.25, 2.0].map(retained), [1.0, 0.0, 1.0, 0.8, 1.0]);
+    let retained = |steps: f32, format| {
+        let trained = vec![1.0 + steps / 128.0; base.layout.total()];
+        measure_retained(&base, &trained, format).unwrap()
+    };
+    assert_eq!([0.0, 0.25, 0.75, 1.25, 2.0].map(|steps| retained(steps, Half::Bf16)), [1.0, 0.0, 1.0, 0.8, 1.0]);
+    // f16 has eight times as many.
+    assert_eq!([0.25, 0.03125].map(|steps| retained(steps, Half::F16)), [1.0, 0.0]);
+}
+
+#[test]
+fn a_framed_template_gives_the_runs_prompt_for_a_bare_question_and_quorum_adds_nothing_twice() {
+    let frame = PromptFrame { before: "Q: ".into(), after: "\nBriefly.".into(), question: String::new() };
+    for name in FIXTURES.into_iter().chain(["smolvlm", "internvl"]) {
+        let base = Checkpoint::open(&fixture(name)).unwrap();
+        let images = usize::from(base.config.sees());
+        let render = |model: &Checkpoint, text: &str| {
+            model.processor.render_prompt(None, &("<image>".repeat(images) + text), images).unwrap()
+        };
+        let mut files = base.clone().with_prompt_frame(&frame).unwrap().configured_files().unwrap();
+        assert_eq!(render(&Checkpoint::from_files(&files).unwrap(), "Why?"), render(&base, "Why?"), "{name}");
+
+        // Without its marks, Quorum applies the whole template, as other programs do.
+        for bytes in files.values_mut() {
+            *bytes = String::from_utf8_lossy(bytes).replace("that Quorum trained with", "").into_bytes();
+        }
+        let elsewhere = Checkpoint::from_files(&files).unwrap();
+        assert_eq!(render(&elsewhere, "Why?"), render(&base, "Q: Why?\nBriefly."), "{name}");
+    }
 }

@@ -100,6 +100,13 @@ pub struct Gains {
     pub where_valid: Option<Gain>,
 }
 
+impl Gains {
+    /// Whether greedy accuracy rose by more than chance explains.
+    pub fn shows_gain(&self) -> bool {
+        self.greedy.interval[0] > 0.0
+    }
+}
+
 pub(super) fn ratio(part: usize, whole: usize) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }

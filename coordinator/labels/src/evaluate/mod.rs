@@ -222,6 +222,11 @@ impl Evaluation {
         })
     }
 
+    /// As [`Self::gain`], once both evaluations have all their `questions`.
+    pub fn gain_if_complete(&self, after: &Evaluation, questions: u32) -> Option<Gains> {
+        if self.is_complete(questions) && after.is_complete(questions) { self.gain(after) } else { None }
+    }
+
     /// The change in a figure on each shared question, or `None` where either version lacks the figure.
     fn list_differences(&self, after: &Evaluation, measure: Measure) -> impl Iterator<Item = Option<f64>> {
         let shared = self.questions.iter().filter_map(|(index, old)| Some((old, after.questions.get(index)?)));
@@ -259,8 +264,7 @@ pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u3
     }
 
     if let Some((version, newest)) = metrics.range_mut(1..).next_back() {
-        let start = evaluations.get(&0).filter(|start| start.is_complete(questions));
-        let gains = start.and_then(|start| start.gain(&evaluations[version]));
+        let gains = evaluations.get(&0).and_then(|start| start.gain_if_complete(&evaluations[version], questions));
         newest["gain"] = serde_json::json!(gains);
     }
     metrics

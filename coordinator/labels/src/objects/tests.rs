@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::evaluate::Evaluation;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, TestRows};
 use crate::reward::{Use, blanks, use_of};
 use quorum_core::vote::{VoteRecord, VoteRule};
 use quorum_model::Checkpoint;
@@ -138,7 +138,7 @@ fn an_evaluation_tells_the_gain_in_format_from_that_in_content() {
         [gains.greedy, gains.valid.unwrap(), gains.where_valid.unwrap()].map(|gain| gain.change),
         [0.5, 0.5, 0.0]
     );
-    let conclude = |gains| Outcome::from_gains(1, gains, Some(2));
+    let conclude = |gains: Option<_>| Outcome::from_gains(1, gains.unwrap(), TestRows { count: 2, trained_on: 0 });
     assert_eq!(conclude(Some(gains)).level, crate::outcome::Level::NotMeasured);
     assert!(conclude(Some(gains)).evidence.contains("valid JSON rose by 50.0 points"));
     assert!(conclude(after.gain(&before)).evidence.contains("valid JSON has fallen by 50.0 points"));

@@ -153,12 +153,9 @@ impl Job<'_> {
             return Some(Advice { text, recommendation: shorter.map(|_| other) });
         }
 
-        let has_images = self.train.records().iter().any(|record| !record.images.is_empty());
-        (is_default && config.teacher.has_voters() && has_images && config.replay_rows() == 0).then(|| {
+        (is_default && config.teacher.has_voters() && !config.data.schema.is_empty()).then(|| {
             let other = Recommendation::for_student(config);
-            let benefit =
-                if config.data.schema.is_empty() { "forgets less of what it knew" } else { "learns fields better" };
-            let text = format!("--voter implies the recipe ensemble; with {}, a model {benefit}", other.to_flags());
+            let text = format!("with {}, a model learns fields better than with the default recipe", other.to_flags());
             Advice { text, recommendation: Some(other) }
         })
     }

@@ -193,11 +193,13 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
         let c = &found.config;
         let settings = &c.checkpoint;
         let every = c.checkpoint.every;
-        let lasting = batch.steps.checked_div(settings.keep_every).unwrap_or(0) + u64::from(settings.keep_best);
+        let keeps_best = settings.keep_best && c.has_test() && c.eval.every > 0;
+        let lasting = batch.steps.checked_div(settings.keep_every).unwrap_or(0) + u64::from(keeps_best);
         // The sentinel retains known-good checkpoints and the next candidate.
         let guarded = match c.sentinel.on_trip {
             OnTrip::Note => 0,
-            OnTrip::Stop => 2,
+            OnTrip::Auto if !c.learns_from_itself() => 0,
+            OnTrip::Auto | OnTrip::Stop => 2,
             OnTrip::Rollback => 3,
         };
         let before_drift = u64::from(quorum_core::drift::DriftSchedule::from_config(c, usize::MAX).rows > 0);

@@ -1,6 +1,7 @@
 //! Opens the general questions: those that the check for forgetting asks, and those that replay draws from.
 
 use super::PrepareError;
+use super::request::RunRequest;
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, ReplaySection};
 use quorum_corrections::data::open;
@@ -110,8 +111,29 @@ impl ReplaySources {
     }
 }
 
+/// The ledger's key that marks a run for which [`fit_replay`] turned replay off.
+pub(super) const DROPPED_REPLAY: &str = "dropped_replay";
+
+/// Turns replay off, with a note, if only `--voter` implied it and the data is text alone. Otherwise checks its sources.
+pub(super) fn fit_replay(
+    config: &mut RunConfig,
+    request: &RunRequest,
+    train: &[Record],
+    model_sees: bool,
+) -> Result<Option<String>, PrepareError> {
+    if config.replay_rows() > 0 && train.iter().all(|record| record.images.is_empty()) {
+        let given = quorum_core::config::list_given_keys(request.config.as_deref(), &request.set);
+        if !given.iter().any(|key| key == "recipe" || key.starts_with("replay.")) {
+            config.replay.share = 0.0;
+            let note = "there is no replay, because its questions are about images; replay.sources names your own";
+            return Ok(Some(note.to_owned()));
+        }
+    }
+    check_replay(config, train, model_sees).map(|()| None)
+}
+
 /// Refuses a source that could give no row, before the run is created.
-pub(super) fn check_replay(config: &RunConfig, train: &[Record], model_sees: bool) -> Result<(), PrepareError> {
+fn check_replay(config: &RunConfig, train: &[Record], model_sees: bool) -> Result<(), PrepareError> {
     if config.replay_rows() == 0 {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use super::stored_run::{RowKey, json_write};
 use quorum_data::Dataset;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::sample_only::SampleOnly;
-use quorum_store::ledger::{EARLIER_ROWS, KNOWN_LABELS, ROW_KEYS, Write};
+use quorum_store::ledger::{EARLIER_ROWS, KNOWN_LABELS, ROW_KEYS, TRAINED_TEST_ROWS, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -25,6 +25,7 @@ pub(super) fn make_first_writes(run_id: &str, inputs: &RunInputs, hashes: Hashes
         ("config", inputs.config_toml.clone()),
         ("train_rows", inputs.train_len().to_string()),
         ("test_rows", inputs.questions().to_string()),
+        (TRAINED_TEST_ROWS, inputs.count_trained_test_rows().to_string()),
         ("positions", inputs.positions().to_string()),
         ("set_aside", (skipped_train + skipped_test).to_string()),
         ("data_shown", inputs.shown_digest()),

@@ -7,6 +7,7 @@ use super::fit::{fit, fit_positions};
 use super::lengths::Ruler;
 use super::model::{CheckedWeights, Hashes, check_weights};
 use super::pixels::{PixelRule, PromptSet, fit_pixels};
+use super::request::RunRequest;
 use super::thought::fit_thought;
 use super::tiles::fit_tiles;
 use super::unusual::{Known, describe_choices, describe_data, unusual};
@@ -28,8 +29,6 @@ pub(super) struct OpenedInputs {
     pub input_notes: Vec<String>,
     /// Warnings of settings that are probably unintended.
     pub unusual_settings: Vec<String>,
-    /// The first system message in the data, for the model card.
-    pub row_system: Option<String>,
 }
 
 /// Opens the model and data. A resumed run keeps its configuration.
@@ -37,7 +36,7 @@ pub(super) fn open_inputs(
     mut config: RunConfig,
     is_resumed: bool,
     sample_only: Option<SampleOnly>,
-    pixel_rule: PixelRule,
+    request: &RunRequest,
 ) -> Result<OpenedInputs, PrepareError> {
     let trains = sample_only.is_none();
     let mut checkpoint = open_checkpoint(&config, sample_only)?;
@@ -50,6 +49,7 @@ pub(super) fn open_inputs(
     let mut data = RunData::open(&config, sample_only)?;
     if !is_resumed {
         let sets = PromptSet::list(&config, Some(&data.train), data.test.as_ref());
+        let pixel_rule = PixelRule::new(request.fits_images);
         input_notes.extend(fit_pixels(&mut config, &mut checkpoint.processor, &sets, pixel_rule));
     }
     data.keep_usable(&config, &Ruler::new(&config, &checkpoint.processor))?;
@@ -75,7 +75,8 @@ pub(super) fn open_inputs(
         let (fitted, notes) = fit(config, train.input_rows().len() as u64);
         config = fitted;
         input_notes.extend(notes);
-        super::general::check_replay(&config, train.input_rows().records(), checkpoint.config.sees())?;
+        let records = train.input_rows().records();
+        input_notes.extend(super::general::fit_replay(&mut config, request, records, checkpoint.config.sees())?);
     }
     let questions = match &test {
         Some(test) if train.is_empty() => test,
@@ -87,7 +88,6 @@ pub(super) fn open_inputs(
     }
     input_notes.extend(describe_questions(&config, &train, test.as_ref(), sample_only));
 
-    let row_system = find_system_message(&train, test.as_ref());
     let mut unusual_settings = Vec::new();
     if !is_resumed && is_about_training(sample_only) {
         let parameters = checkpoint.layout.total() as u64;
@@ -103,7 +103,7 @@ pub(super) fn open_inputs(
         input_notes.extend(attach_row_details(&mut inputs)?);
     }
     choices::check(&inputs)?;
-    Ok(OpenedInputs { inputs, hashes, input_notes, unusual_settings, row_system })
+    Ok(OpenedInputs { inputs, hashes, input_notes, unusual_settings })
 }
 
 /// Adds the labels that are only charted, and the columns that reward functions get.
@@ -164,11 +164,6 @@ fn describe_questions(
         notes.extend(describe_choices(&config.data));
     }
     notes
-}
-
-fn find_system_message(train: &Dataset, test: Option<&Dataset>) -> Option<String> {
-    let mut records = test.into_iter().chain([train]).flat_map(Dataset::records);
-    records.find_map(|record| record.system.clone())
 }
 
 fn build_model(checkpoint: Checkpoint, trainable_bytes: u64, frozen: Option<Frozen>) -> Model {

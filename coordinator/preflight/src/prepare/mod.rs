@@ -21,6 +21,7 @@ pub mod pixels;
 pub(crate) mod prompts;
 mod request;
 pub mod resume;
+pub mod row_texts;
 mod sample;
 pub mod schema;
 #[doc(hidden)]

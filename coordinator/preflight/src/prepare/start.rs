@@ -1,13 +1,14 @@
 //! Brings a new or resumed run to the point where it can start.
 
 use super::PrepareError;
+use super::general::DROPPED_REPLAY;
 use super::identity::{make_first_writes, new_run_id};
 use super::inputs::{OpenedInputs, is_about_training, open_inputs};
 use super::model::Hashes;
 use super::notes::collect_notes;
-use super::pixels::{PixelRule, REQUESTED_PIXELS};
+use super::pixels::REQUESTED_PIXELS;
 use super::request::RunRequest;
-use super::{known, prompts, resume, teacher_run, user_files};
+use super::{known, prompts, resume, row_texts, teacher_run, user_files};
 use quorum_core::config::{self, RunConfig};
 use quorum_labels::evaluate::metrics_by_version;
 use quorum_labels::inputs::RunInputs;
@@ -85,9 +86,9 @@ pub async fn prepare_checked(
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let requested_pixels = config.data.max_pixels;
-    let pixel_rule = PixelRule::new(request.fits_images);
-    let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings, row_system } =
-        open_inputs(config, is_resumed, sample_only, pixel_rule)?;
+    let requested_replay = config.replay_rows();
+    let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings } =
+        open_inputs(config, is_resumed, sample_only, request)?;
     inputs.has_derived_pixels = match &stored {
         Some(stored) => stored.has_meta(REQUESTED_PIXELS),
         None => inputs.config.data.max_pixels != requested_pixels,
@@ -124,9 +125,12 @@ pub async fn prepare_checked(
     if !is_resumed {
         let (teacher_writes, teacher_note) = teacher_run::import_answers(&inputs, &hashes)?;
         notes.extend(teacher_note);
-        let mut writes = make_metadata(&run_id, request, &inputs, hashes, row_system)?;
+        let mut writes = make_metadata(&run_id, request, &inputs, hashes)?;
         if inputs.has_derived_pixels {
             writes.push(Write::Meta { key: REQUESTED_PIXELS, value: requested_pixels.to_string() });
+        }
+        if requested_replay > 0 && inputs.config.replay_rows() == 0 {
+            writes.push(Write::Meta { key: DROPPED_REPLAY, value: true.to_string() });
         }
         writes.extend(teacher_writes);
         writes.extend(known_labels.writes);
@@ -155,16 +159,10 @@ fn make_metadata(
     request: &RunRequest,
     inputs: &RunInputs,
     hashes: Hashes,
-    row_system: Option<String>,
 ) -> Result<Vec<Write>, PrepareError> {
     let mut writes = make_first_writes(run_id, inputs, hashes)?;
     writes.extend(user_files::record(request, inputs));
-    if let Some(value) = inputs.train().records().iter().find_map(|record| record.prefill.clone()) {
-        writes.push(Write::Meta { key: "row_prefill", value });
-    }
-    if let Some(value) = row_system {
-        writes.push(Write::Meta { key: "row_system", value });
-    }
+    writes.extend(row_texts::record(inputs));
     if let Some(value) = find_model_as_given(request, &inputs.config) {
         writes.push(Write::Meta { key: MODEL_AS_GIVEN, value });
     }

@@ -214,7 +214,6 @@ impl Actor {
         self.restore_groups_without_signal().await;
         self.restore_drift();
         self.handle_phase_change().await;
-        self.halt_if_sentinel_tripped().await;
 
         let write_results = self.answers.write_results();
         let mut is_open = true;
@@ -353,10 +352,14 @@ impl Actor {
     /// phase is unchanged.
     pub(super) async fn handle_phase_change(&mut self) {
         self.report_ended_leases();
-        let phase = self.state.phase();
-        if self.announced == Some(phase) {
+        if self.announced == Some(self.state.phase()) {
             return;
         }
+        // The end of a step's sampling brings nothing new for the sentinel.
+        if !matches!(self.announced, Some(Phase::Sample { .. })) {
+            self.act_if_sentinel_tripped().await;
+        }
+        let phase = self.state.phase();
         let before = self.announced.replace(phase);
         // In the phase `Spell`, the model shows how it writes the listed answers. The list can be checked after that.
         if phase != Phase::Spell && matches!(before, None | Some(Phase::Spell)) {

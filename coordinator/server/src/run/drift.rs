@@ -28,7 +28,7 @@ impl Actor {
     }
 
     /// Reports the check of this version, once all of its answers are durable.
-    pub(super) async fn announce_drift(&mut self, version: u64) {
+    pub(super) fn announce_drift(&mut self, version: u64) {
         let Some(drift) = self.assess_drift() else { return };
         if version == 0 {
             let clear = self.inputs.drift.lock_log().count_asked_rows();
@@ -56,7 +56,6 @@ impl Actor {
             warning += &format!("; Ctrl-C stops the run; {}", drift.advise_with_command(self.dir.path()));
         }
         self.observed.note(warning);
-        self.halt_if_sentinel_tripped().await;
     }
 }
 

@@ -224,7 +224,7 @@ impl Actor {
                 self.announce_teacher(task.step);
             }
             if task.purpose.checks_drift() && self.state.phase() != (Phase::CheckDrift { version: task.step }) {
-                self.announce_drift(task.step).await;
+                self.announce_drift(task.step);
             }
         }
         self.handle_phase_change().await;

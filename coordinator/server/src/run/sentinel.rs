@@ -9,10 +9,30 @@ use quorum_core::health::fields::FieldShares;
 use quorum_core::health::{Level, Point, Reason, rollback};
 use quorum_core::text::count;
 use quorum_core::{metric, shell};
-use quorum_scheduler::CommitOutcome;
+use quorum_scheduler::{CommitOutcome, Phase};
 use quorum_store::ledger::{Write, halted_after};
 use serde_json::Value;
 use std::path::Path;
+
+/// A gain overrules alarms for this fraction of the run. The model is then tested again if an alarm still stands.
+const MOST_EXTRA_TESTS: u64 = 4;
+
+/// Why the sentinel has tripped.
+struct Alarm {
+    reason: Reason,
+    /// Steps for which the condition has held. A check for drift needs no patience.
+    held: Option<u32>,
+}
+
+/// What a run's labelled test says to an alarm.
+enum TestResult {
+    /// It showed a gain at this recent step.
+    Gain { step: u64 },
+    /// It shows no gain now, or it has no say.
+    NoGain,
+    /// The newest model must be tested first.
+    Due,
+}
 
 impl Actor {
     /// Feeds a committed step to the sentinel. `metrics` is its line of metrics.jsonl.
@@ -23,7 +43,7 @@ impl Actor {
         let patience = self.inputs.config.sentinel.patience;
         if let Some((_, reason)) = self.guard.sentinel.bad().filter(|(held, _)| *held == patience) {
             metric::COORDINATOR_SENTINEL_TRIPS.with([reason.rule]).increment(1);
-            if self.on_trip() != OnTrip::Stop {
+            if !self.may_stop() {
                 let word = reason.level.word();
                 let text = &reason.text;
                 self.observed.note(format!("sentinel: {word} for {}: {text}", count(patience.into(), "step")));
@@ -44,6 +64,16 @@ impl Actor {
                 OnTrip::Stop
             }
             action => action,
+        }
+    }
+
+    /// Whether the run stops if the sentinel trips now, unless its test shows a gain.
+    pub(super) fn may_stop(&self) -> bool {
+        let config = &self.inputs.config;
+        match self.on_trip() {
+            OnTrip::Auto => config.learns_from_itself() || self.guard.sentinel.has_learned_nothing(config),
+            OnTrip::Stop => true,
+            OnTrip::Note | OnTrip::Rollback => false,
         }
     }
 
@@ -79,24 +109,69 @@ impl Actor {
         CommitOutcome::Fresh
     }
 
-    /// Halts the run if the sentinel has tripped, its action is to stop, and steps remain.
-    pub(super) async fn halt_if_sentinel_tripped(&mut self) {
-        let config = &self.inputs.config;
-        let committed = self.state.committed();
-        if self.on_trip() != OnTrip::Stop || committed >= self.state.terms().steps || self.has_ended() {
+    /// If the sentinel has tripped and may stop the run, either has the model tested or halts the run.
+    /// It waits for the measurements of the newest version that are under way.
+    pub(super) async fn act_if_sentinel_tripped(&mut self) {
+        let is_measuring = matches!(self.state.phase(), Phase::Evaluate { .. } | Phase::CheckDrift { .. });
+        if is_measuring || self.has_ended() || self.inputs.sample_only.is_some() {
             return;
         }
-        let drift = self.find_drift().and_then(|drift| drift.to_reason());
-        let (held, reason) = match (&drift, self.guard.sentinel.bad()) {
-            (Some(reason), _) => (None, reason),
-            (None, Some((held, reason))) if held >= config.sentinel.patience => (Some(held), reason),
-            (None, _) => return,
-        };
+        let Some(alarm) = self.find_alarm().filter(|_| self.may_stop()) else { return };
+        let committed = self.state.committed();
+        match self.consult_test() {
+            TestResult::NoGain => self.halt(&alarm).await,
+            TestResult::Gain { step } if step == committed => self.observed.note(format!(
+                "sentinel: the test shows a gain after step {step}, which overrules its alarm: {}",
+                alarm.reason.text
+            )),
+            TestResult::Due if self.inputs.config.may_sample_version(committed) => {
+                self.observed.note(format!("sentinel: testing the model of step {committed}: {}", alarm.reason.text));
+                self.state.evaluate_now(self.epoch.now());
+            }
+            TestResult::Gain { .. } | TestResult::Due => {}
+        }
+    }
+
+    fn find_alarm(&self) -> Option<Alarm> {
+        if let Some(reason) = self.find_drift().and_then(|drift| drift.to_reason()) {
+            return Some(Alarm { reason, held: None });
+        }
+        let (held, reason) = self.guard.sentinel.bad()?;
+        (held >= self.inputs.config.sentinel.patience).then(|| Alarm { reason: reason.clone(), held: Some(held) })
+    }
+
+    /// What the run's labelled test says to an alarm.
+    fn consult_test(&self) -> TestResult {
+        let config = &self.inputs.config;
+        let terms = self.state.terms();
+        let committed = self.state.committed();
+        let stops_regardless = self.on_trip() == OnTrip::Stop && committed < terms.steps;
+        if terms.questions == 0 || stops_regardless || self.guard.sentinel.has_learned_nothing(config) {
+            return TestResult::NoGain;
+        }
+
+        let Some(start) = self.evaluations.get(&0) else { return TestResult::NoGain };
+        let mut newest_first = self.evaluations.range(1..).rev();
+        let newest =
+            newest_first.find_map(|(&step, tested)| Some((step, start.gain_if_complete(tested, terms.questions)?)));
+        let lifetime = terms.steps.div_ceil(MOST_EXTRA_TESTS);
+        match newest {
+            Some((step, gains)) if gains.shows_gain() && committed < step + lifetime => TestResult::Gain { step },
+            Some((step, _)) if step == committed => TestResult::NoGain,
+            _ => TestResult::Due,
+        }
+    }
+
+    async fn halt(&mut self, alarm: &Alarm) {
+        let config = &self.inputs.config;
+        let committed = self.state.committed();
         let good = self.good_checkpoint();
-        let halt = HaltPoint { committed, held, rollbacks: self.rollbacks_before(committed) };
-        let why = explain_halt(self.dir.path(), config, halt, reason, good);
-        let mut writes = vec![Write::Meta { key: "halted", value: halted_after(committed, &why) }];
-        writes.extend(good.map(|steps| Write::Meta { key: "good_checkpoint", value: steps.to_string() }));
+        let halt = HaltPoint { committed, held: alarm.held, rollbacks: self.rollbacks_before(committed) };
+        let why = explain_halt(self.dir.path(), config, halt, &alarm.reason, good);
+        let writes = vec![
+            Write::Meta { key: "halted", value: halted_after(committed, &why) },
+            Write::Meta { key: "good_checkpoint", value: good.unwrap_or(0).to_string() },
+        ];
         // If these writes fail, the next coordinator reaches the same conclusion.
         if let Err(e) = self.ledger.commit(writes).await {
             tracing::warn!("{e}");
@@ -106,10 +181,19 @@ impl Actor {
 
     /// The step count of the newest checkpoint from before the run began to degrade.
     fn good_checkpoint(&self) -> Option<u64> {
-        if let Some(drift) = self.find_drift() {
-            return (drift.good_step > 0).then_some(drift.good_step);
-        }
-        self.list_checkpoints_on_disk().map(|c| c.steps).find(|steps| *steps <= self.guard.sentinel.sound())
+        let before_harm = match self.find_drift() {
+            Some(drift) => Some(drift.good_step).filter(|&steps| steps > 0),
+            None => {
+                self.list_checkpoints_on_disk().map(|c| c.steps).find(|&steps| steps <= self.guard.sentinel.sound())
+            }
+        };
+        let has_gained = |steps: &u64| {
+            let tested = self.evaluations.get(&0).zip(self.evaluations.get(steps));
+            let gains = tested.and_then(|(start, tested)| start.gain_if_complete(tested, self.state.terms().questions));
+            gains.is_some_and(|gains| gains.shows_gain())
+        };
+        let mut later = self.list_checkpoints_on_disk().map(|c| c.steps).take_while(|&steps| Some(steps) > before_harm);
+        later.find(has_gained).or(before_harm)
     }
 
     /// The current rollback target. It depends only on the steps, unless that checkpoint was removed or the settings
@@ -134,7 +218,8 @@ impl Actor {
         steps.extend(self.assess_drift().map(|drift| drift.good_step));
         match self.inputs.config.sentinel.on_trip {
             OnTrip::Note => {}
-            OnTrip::Stop => {
+            OnTrip::Auto if !self.inputs.config.learns_from_itself() => {}
+            OnTrip::Auto | OnTrip::Stop => {
                 let sound = sentinel.sound();
                 steps.extend(self.good_checkpoint());
                 steps
@@ -166,7 +251,7 @@ fn rolled_back(config: &RunConfig, done: &rollback::Rollback, n: u32) -> String 
 struct HaltPoint {
     /// Committed steps.
     committed: u64,
-    /// Steps for which the condition has held. A check for drift needs no patience.
+    /// As [`Alarm::held`].
     held: Option<u32>,
     rollbacks: u32,
 }
@@ -204,6 +289,9 @@ fn explain_halt(dir: &Path, config: &RunConfig, halt: HaltPoint, reason: &Reason
             reason.keys.join(", ")
         ),
     };
+    if halt.committed == config.run.steps {
+        return format!("{why}; {way}");
+    }
     format!("{why}; {way}; or resume anyway with: quorum resume {run} --set sentinel.on_trip=note")
 }
 

@@ -135,7 +135,7 @@ impl Actor {
                     }
                     Err(error) => return self.handle_write_error(error).await.map(CommitOutcome::Refused),
                 }
-                self.halt_if_sentinel_tripped().await;
+                self.handle_phase_change().await;
                 if !request.checkpoint.is_empty() && self.preempt.requested() {
                     self.finish(RunEnd::Preempted).await;
                 }

@@ -37,12 +37,12 @@ impl Look {
         let evaluations = self.source.evaluations(&status);
         let judged = async {
             let health = self.source.judged(evaluations.clone()).await;
-            (health, self.source.find_outcome(&evaluations, &status).await)
+            (health, self.source.find_outcome(&status).await)
         };
         let (health, outcome) = match tokio::time::timeout(HEALTH_TIMEOUT, judged).await {
             Ok((Ok((_, _, health)), Ok(outcome))) => (serde_json::to_value(health).unwrap_or_default(), outcome),
             // The disk is busy; a later reply will include the health again.
-            _ => (Value::Null, self.source.summarize(&evaluations, &status)),
+            _ => (Value::Null, self.source.summarize(&evaluations)),
         };
         status.as_object_mut()?.insert("verdict".into(), health);
         status["outcome"] = serde_json::json!(outcome);

@@ -3,7 +3,7 @@
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::fusion::voter;
 use quorum_core::reward::RewardSource;
-use quorum_labels::outcome::{Level, Outcome};
+use quorum_labels::outcome::{Level, Outcome, TestRows};
 use serde_json::Value;
 
 /// A model's hub name or folder. A folder that is just called `model` gets its parent's name too.
@@ -53,8 +53,8 @@ pub(super) fn describe_answering() -> Outcome {
 }
 
 /// The outcome of the newest of `evaluations`. If the run will evaluate again, it says when.
-pub(super) fn summarize_evaluations(evaluations: &Value, config: &RunConfig) -> Outcome {
-    let mut outcome = Outcome::from_newest(evaluations);
+pub(super) fn summarize_evaluations(evaluations: &Value, config: &RunConfig, trained_on: u64) -> Outcome {
+    let mut outcome = Outcome::from_newest(evaluations, trained_on);
     let versions = evaluations.as_object().into_iter().flatten().filter_map(|(version, _)| version.parse::<u64>().ok());
     let newest = versions.max();
     let steps = config.run.steps;
@@ -68,14 +68,14 @@ pub(super) fn summarize_evaluations(evaluations: &Value, config: &RunConfig) -> 
         outcome.next = format!("the run measures the model again after step {next_step}");
     }
     if measured_step > 0 {
-        outcome.finding = format!("after step {measured_step}, {}", outcome.finding);
         return outcome;
     }
 
     let start = &evaluations["0"];
     if let Some(accuracy) = start["greedy"].as_f64() {
         outcome.finding = format!("{:.1} % at the start; measured again after step {next_step}", 100.0 * accuracy);
-        outcome.evidence = format!("the start model's greedy answers to {} held-out rows", start["n"]);
+        let rows = TestRows { count: start["n"].as_u64().unwrap_or(0), trained_on };
+        outcome.evidence = format!("the start model's greedy answers to {rows}");
         outcome.is_start_only = true;
         outcome.next = "wait for that measurement".to_owned();
     } else {
@@ -112,10 +112,10 @@ mod tests {
     fn a_run_that_measures_itself_says_when() {
         let start = json!({"0": {"greedy": 0.797, "n": 64}});
         for (every, next) in [(0, 50), (20, 20), (80, 50)] {
-            let outcome = summarize_evaluations(&start, &load(&format!("run.steps=50 eval.every={every}")));
+            let outcome = summarize_evaluations(&start, &load(&format!("run.steps=50 eval.every={every}")), 0);
             assert_eq!(outcome.finding, format!("79.7 % at the start; measured again after step {next}"));
         }
-        assert!(!summarize_evaluations(&json!({}), &load("run.steps=50")).lines().concat().contains("compare"));
-        assert_eq!(summarize_evaluations(&json!({}), &load("eval.enabled=false")), Outcome::default());
+        assert!(!summarize_evaluations(&json!({}), &load("run.steps=50"), 0).lines().concat().contains("compare"));
+        assert_eq!(summarize_evaluations(&json!({}), &load("eval.enabled=false"), 0), Outcome::default());
     }
 }

@@ -12,13 +12,13 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorum_core::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
-use quorum_core::health::{Health, NoSignal, Probe, assess_with_fields};
+use quorum_core::health::{Health, Probe, assess_with_fields};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::outcome::Outcome;
-use quorum_store::ledger::{Browser, LedgerError};
-use quorum_store::rundir::compared::Comparisons;
+use quorum_store::findings::Findings;
+use quorum_store::ledger::{Browser, Contradiction, Ledger, LedgerError, recover, supervised_per_step};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -50,6 +50,8 @@ pub enum ApiError {
     ReadOnly,
     #[error(transparent)]
     Ledger(#[from] LedgerError),
+    #[error(transparent)]
+    Contradiction(#[from] Contradiction),
 }
 
 impl IntoResponse for ApiError {
@@ -59,7 +61,7 @@ impl IntoResponse for ApiError {
             Self::Bad(_) => StatusCode::BAD_REQUEST,
             Self::Busy | Self::Crowded => StatusCode::SERVICE_UNAVAILABLE,
             Self::ReadOnly => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Ledger(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Ledger(_) | Self::Contradiction(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         (status, Json(json!({ "error": self.to_string() }))).into_response()
     }
@@ -69,9 +71,19 @@ fn is_running(status: &Value) -> bool {
     status["state"] == "running"
 }
 
+/// How far a run had come when its ledger was read.
+#[derive(PartialEq)]
+struct Progress {
+    steps: usize,
+    /// Finished checks for drift.
+    checks: usize,
+    has_ended: bool,
+}
+
 /// Read access to one run.
 pub struct Source {
     pub(super) ledger: Browser,
+    ledger_path: PathBuf,
     pub(super) inputs: Arc<RunInputs>,
     pub(super) run_id: String,
     pub(super) run_dir: String,
@@ -80,6 +92,7 @@ pub struct Source {
     evaluations: Value,
     columns: Mutex<Columns>,
     visits: Mutex<Visits>,
+    findings: Mutex<Option<(Progress, Arc<Findings>)>>,
     readers: Semaphore,
     pub(crate) snapshots: Arc<Snapshots>,
     news: tokio::sync::Mutex<Option<Arc<News>>>,
@@ -114,6 +127,7 @@ impl Source {
     fn new(ledger: &Path, inputs: Arc<RunInputs>, run_id: &str, run_dir: String) -> Self {
         Self {
             ledger: Browser::new(ledger),
+            ledger_path: ledger.to_owned(),
             inputs,
             run_id: run_id.to_owned(),
             run_dir,
@@ -121,6 +135,7 @@ impl Source {
             evaluations: Value::Null,
             columns: Mutex::default(),
             visits: Mutex::default(),
+            findings: Mutex::default(),
             readers: Semaphore::new(READERS),
             snapshots: Snapshots::new(),
             news: tokio::sync::Mutex::default(),
@@ -212,53 +227,45 @@ impl Source {
         .await
     }
 
-    /// Which model to use instead, if the run has drifted.
-    fn advise_on_drift(&self) -> Result<Option<String>, ApiError> {
-        let dir = Path::new(&self.run_dir);
-        let checkpoints = std::fs::read_dir(dir.join("checkpoints")).into_iter().flatten().flatten();
-        let read_step = |entry: std::fs::DirEntry| entry.file_name().to_str()?.strip_prefix("step-")?.parse().ok();
-        let saved_steps = Vec::from_iter(checkpoints.filter_map(read_step));
-        let rollbacks = Rollbacks::from_points(self.columns()?.points());
-        let drift = self.inputs.assess_drift(&rollbacks, &saved_steps).filter(|drift| drift.has_drifted());
-        Ok(drift.map(|drift| drift.advise_with_command(dir)))
-    }
-
-    /// What these evaluations alone show. This reads nothing from the disk.
-    pub(crate) fn summarize(&self, evaluations: &Value, status: &Value) -> Outcome {
-        if !is_running(status) {
-            Outcome::from_newest(evaluations)
-        } else if self.inputs.sample_only.is_some() {
-            describe_answering()
-        } else {
-            summarize_evaluations(evaluations, &self.inputs.config)
+    /// What the ledger shows about the run's models. It is read again only after the run has gone on.
+    fn load_findings(&self, has_ended: bool) -> Result<Arc<Findings>, ApiError> {
+        let checks = self.inputs.drift.lock_log().list_checks().len();
+        let progress = Progress { steps: self.columns()?.len(), checks, has_ended };
+        let mut cached = self.findings.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, findings)) = cached.as_ref().filter(|(read_at, _)| *read_at == progress) {
+            return Ok(findings.clone());
         }
+
+        let config = &self.inputs.config;
+        let history = Ledger::inspect(&self.ledger_path)?;
+        let recovery = recover(&history, supervised_per_step(config))?;
+        let findings = Arc::new(Findings::new(Path::new(&self.run_dir), config, &history, &recovery));
+        *cached = Some((progress, findings.clone()));
+        Ok(findings)
     }
 
-    /// Whether the model improved, according to these evaluations and the run's comparisons.
-    pub async fn outcome(self: &Arc<Self>, evaluations: &Value) -> Result<Outcome, ApiError> {
-        self.find_outcome(evaluations, &self.status().await).await
+    /// Which model to use instead, if the run has drifted and no test overrules that.
+    fn advise_on_drift(&self, has_ended: bool) -> Result<Option<String>, ApiError> {
+        let findings = self.load_findings(has_ended)?;
+        let drift = findings.find_standing_drift();
+        Ok(drift.map(|drift| drift.advise_with_command(Path::new(&self.run_dir))))
     }
 
-    /// As [`Self::outcome`], for a caller that has the run's status already.
-    pub(crate) async fn find_outcome(
-        self: &Arc<Self>,
-        evaluations: &Value,
-        status: &Value,
-    ) -> Result<Outcome, ApiError> {
-        let own = self.summarize(evaluations, status);
-        let is_running = is_running(status);
-        self.read(move |source| {
-            let dir = Path::new(&source.run_dir);
-            let config = &source.inputs.config;
-            let columns = source.columns()?;
-            let digest = columns.digest().to_owned();
-            // A later step may still find something to train on.
-            let is_over = !is_running || columns.len() as u64 >= config.run.steps;
-            let no_signal = if is_over { NoSignal::find(columns.points(), config) } else { None };
-            drop(columns);
-            Ok(Comparisons::shown(dir).combine_outcomes(dir, &digest, own).with_no_signal(no_signal))
-        })
-        .await
+    /// What the evaluations so far show. This reads nothing from the disk.
+    pub(crate) fn summarize(&self, evaluations: &Value) -> Outcome {
+        if self.inputs.sample_only.is_some() {
+            return describe_answering();
+        }
+        let outcome = summarize_evaluations(evaluations, &self.inputs.config, self.inputs.count_trained_test_rows());
+        outcome.in_run(Path::new(&self.run_dir))
+    }
+
+    /// Whether the model improved. While the run is in progress, that is the result of its newest evaluation.
+    pub async fn find_outcome(self: &Arc<Self>, status: &Value) -> Result<Outcome, ApiError> {
+        if is_running(status) {
+            return Ok(self.summarize(&self.evaluations(status)));
+        }
+        self.read(|source| Ok(source.load_findings(true)?.conclude())).await
     }
 
     /// The overview for event stream clients, cached briefly so that they share it.
@@ -280,10 +287,11 @@ impl Source {
         let evaluated =
             evaluations.as_object().into_iter().flatten().filter_map(|(_, f)| f.get("n")?.as_u64()).max().unwrap_or(0);
         let (steps, digest, health) = self.judged(evaluations.clone()).await?;
-        let outcome = self.find_outcome(&evaluations, &status).await?;
+        let outcome = self.find_outcome(&status).await?;
         let drift_checks = self.inputs.drift.lock_log().list_checks();
         let drift_advice = if health.reasons.iter().any(|reason| reason.rule == "drift") {
-            self.read(|source| source.advise_on_drift()).await?
+            let has_ended = !is_running(&status);
+            self.read(move |source| source.advise_on_drift(has_ended)).await?
         } else {
             None
         };

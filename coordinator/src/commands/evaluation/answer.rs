@@ -24,7 +24,7 @@ pub struct AnswerOptions {
     /// Use this run's checkpoint and settings instead of --model.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
     #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// New .jsonl, .csv, .xlsx or .parquet file. If interrupted, the same command resumes from FILE.work.
@@ -46,6 +46,7 @@ pub(crate) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
     ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or quorum answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
+    queried.refuse_ruined_run()?;
 
     // The output has a question column, so inside the data folder it would be read as another split.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);

@@ -1,6 +1,7 @@
 //! `quorum ask`: one question, answered as a data set of one row.
 
 use crate::answers::generate::generate_answers;
+use crate::models::frame::find_template_frame;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use crate::runs::scratch::{ScratchDir, make_rendered_data_section};
@@ -25,7 +26,7 @@ pub struct AskOptions {
     /// An image that the question is about; may be repeated. Images come before the question, or where it says <image>.
     #[arg(long, value_name = "FILE")]
     pub image: Vec<PathBuf>,
-    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
     #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// Accepted as for `eval`; one question keeps only one worker busy.
@@ -37,15 +38,19 @@ pub(crate) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     ensure!(run.data.is_none(), "ask takes one question; for --data use `quorum answer`");
     let (run_dir, question) = split_arguments(&options.words, run.question.as_deref())?;
     let queried = QueriedModel::new(run, run_dir, options.step)?;
-    // By default, use no bundled model and add no suffix to the question.
-    let mut config = queried.configuration(&["data.train=", "data.suffix="])?;
+    // By default, use no bundled model, and add no suffix that the model was not trained with.
+    let defaults: &[&str] = if queried.is_export() { &["data.train="] } else { &["data.train=", "data.suffix="] };
+    let mut config = queried.configuration(defaults)?;
+    queried.refuse_ruined_run()?;
     ensure!(
         !config.model.path.is_empty(),
         "give a model: quorum ask --model MODEL QUESTION, or quorum ask RUN_DIR QUESTION"
     );
 
     let scratch = ScratchDir::new("ask");
-    config.data = write_question(&config.data, question, &options.image, &scratch.0)?;
+    let frame = find_template_frame(&config.data).unwrap_or_default();
+    let question = format!("{}{question}{}", frame.before, frame.after);
+    config.data = write_question(&config.data, &question, &options.image, &scratch.0)?;
     let config = run.fetch_inputs(config, false)?;
     let (_, config) = queried.prepare_weights(config, &scratch.0)?;
     let subruns = Subruns::new(run, options.workers);

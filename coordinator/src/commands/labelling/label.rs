@@ -308,6 +308,7 @@ fn build_config(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow
     ensure!(!config.data.train.is_empty(), "name the images or the data, as in `quorum label photos` or --data FILE");
     schema::check(&config)?;
     config.data.test.clear();
+    config.replay = Default::default();
     // Label every row; users can filter by the confidence column.
     config.pool.keep = 1.0;
 

@@ -42,11 +42,6 @@ fn render_example(config: &RunConfig, is_gguf: bool) -> String {
         );
         result = format!("json.loads({result})");
     }
-    // llama.cpp's and Ollama's templates add the run's suffix themselves.
-    let suffix = quorum_data::prompt("", &config.data.suffix);
-    if !is_gguf && !suffix.is_empty() {
-        prompt += &format!(" + {}", quote(&suffix));
-    }
 
     let port = if is_gguf { 8080 } else { 8000 };
     let reader = render_reader(&config.data);

@@ -1,12 +1,22 @@
 //! What a model card says about a run.
 
-use quorum_core::health::NoSignal;
 use quorum_core::health::rollback::Rollback;
 use quorum_labels::evaluate::{EvalMetrics, Gains};
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::fusion::Fusion;
 use quorum_labels::known::Summary;
-use quorum_labels::outcome::{Level, Outcome};
+use quorum_labels::outcome::Outcome;
+
+/// A kind of text that the data's rows may have, such as a system message.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum RowText {
+    #[default]
+    None,
+    /// All rows have this one.
+    Shared(String),
+    /// Rows have their own, which may be private.
+    Own,
+}
 
 /// The model card's content, apart from the configuration.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +42,11 @@ pub struct Facts {
     pub before: Option<EvalMetrics>,
     pub after: Option<EvalMetrics>,
     pub gain: Option<Gains>,
+    /// The test rows that are also in the training data.
+    pub trained_test_rows: u64,
+    pub outcome: Outcome,
+    /// Whether this step was chosen for its accuracy on the test.
+    pub is_chosen_by_test: bool,
     /// Outcomes of `quorum compare` for these weights, newest last.
     pub compared: Vec<Outcome>,
     /// What these weights changed on other questions, if that was checked.
@@ -60,33 +75,15 @@ pub struct Facts {
     pub dtype: String,
     /// Share of the update that survives rounding, if the weights were rounded.
     pub update_kept: Option<f64>,
-    /// The first per-row system message in the data; empty if there is none.
-    pub row_system: String,
-    /// The first beginning of an assistant's turn that the model continued; empty if there is none.
-    pub row_prefill: String,
+    pub row_system: RowText,
+    /// The beginning of an assistant's turn that the model continued.
+    pub row_prefill: RowText,
     pub quorum_version: String,
-    /// Why these steps had nothing to train on, if so.
-    #[doc(hidden)]
-    pub no_signal: Option<NoSignal>,
 }
 
 impl Facts {
     /// The commands of [`Self::served`] that are recommended.
     pub(crate) fn serving_commands(&self) -> Vec<&str> {
         self.served.iter().flatten().map(String::as_str).filter(|command| !command.is_empty()).collect()
-    }
-
-    fn evaluation_outcome(&self) -> Outcome {
-        Outcome::from_gains(self.steps, self.gain, self.after.as_ref().map(|after| after.n))
-    }
-
-    pub(crate) fn outcome(&self) -> Outcome {
-        self.evaluation_outcome().followed_by(&self.compared).with_no_signal(self.no_signal.clone())
-    }
-
-    /// The newest measurement that found these weights worse than the start.
-    pub(crate) fn find_worse_outcome(&self) -> Option<Outcome> {
-        let mut newest_first = self.compared.iter().rev().cloned().chain([self.evaluation_outcome()]);
-        newest_first.find(|outcome| outcome.level == Level::Worse)
     }
 }

@@ -4,8 +4,8 @@ use super::facts::Facts;
 use super::fields;
 use crate::show::measures::MEASURES;
 use quorum_core::config::{Precision, RunConfig};
-use quorum_core::text::count;
 use quorum_labels::evaluate::{EvalMetrics, Gains};
+use quorum_labels::outcome::TestRows;
 use std::fmt::Write;
 
 /// Rounding that leaves this share of an update needs no warning.
@@ -30,7 +30,7 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
         out,
         "Accuracy in % on {}, with 95 % intervals over rows, paired for the change. One run with seed {}; other \
          seeds differ.\n",
-        count(after.n, "held-out row"),
+        TestRows { count: after.n, trained_on: facts.trained_test_rows },
         config.run.seed
     );
     write_accuracy_table(out, before, after, facts.gain.as_ref());
@@ -74,13 +74,12 @@ fn write_accuracy_table(out: &mut String, before: &EvalMetrics, after: &EvalMetr
 pub(crate) fn describe_rounding_loss(config: &RunConfig, facts: &Facts) -> Option<String> {
     let percent = 100.0 * facts.update_kept.filter(|retained| *retained < ENOUGH_RETAINED)?;
     let advice = match (config.train.lora.rank, config.train.precision) {
-        (0, Precision::Bf16) => {
-            "as in the run's own evaluations; to keep all of it for further training, export with --dtype f32"
-        }
-        (0, _) => "so this model may score differently than in the run; export with --dtype f32",
-        _ => "so this model may score differently than in the run; export with --dtype f32 or --adapter",
+        (0, Precision::Bf16) => "as in the run's own evaluations",
+        _ => "so this model may score differently than in the run",
     };
-    Some(format!("only {percent:.0} % of the update survives rounding to bf16, {advice}"))
+    Some(format!(
+        "only {percent:.0} % of the update survives rounding to bf16, {advice}; without --dtype bf16, the export keeps it"
+    ))
 }
 
 /// Explains how much of the gain is sharpening: sampling more often the answers that the model already preferred.

@@ -8,7 +8,7 @@ pub(crate) fn quote(text: &str) -> String {
 }
 
 /// A path's display name: the repository name if it is in the hub cache, else its last component.
-pub(super) fn display_name(path: &str) -> String {
+pub(crate) fn display_name(path: &str) -> String {
     let mut names = path.to_owned();
     quorum_core::config::sources::edit(&mut names, |place| *place = name_place(place));
     names

@@ -1,11 +1,10 @@
 //! The card's example, which asks a question as the run's evaluations did.
 
-use super::facts::Facts;
+use super::facts::{Facts, RowText};
 use super::pages::{IGNORED_ORIENTATION, render_call, render_reader};
 use super::text::quote;
+use crate::models::frame::find_template_frame;
 use quorum_core::RunConfig;
-use quorum_data::schema::Schema;
-use quorum_data::template::Template;
 use quorum_store::record::escape::fenced;
 
 pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts) {
@@ -13,22 +12,10 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
         return write_gguf_section(out, config, facts);
     }
     *out += &format!("## Use\n\n{}\n", fenced("python", &render_example(config, facts)));
-    *out += "The processor and `generation_config.json` in this directory have the run's settings: image sizes, its \
-             system prompt as the default, and greedy decoding without penalties.\n\n";
-    if !facts.row_system.is_empty() {
-        *out += "Rows of the data had their own system messages, which you must pass yourself; `system` is the first \
-                 of them.\n\n";
-    }
-    if !facts.row_prefill.is_empty() {
-        *out += "In training, the model continued an assistant's turn that the data had begun. To do the same, add that \
-                 turn and pass `continue_final_message=True` instead of `add_generation_prompt=True`. The first one \
-                 was:\n\n";
-        *out += &format!("{}\n", fenced("text", &facts.row_prefill));
-    }
-    if !config.data.suffix.is_empty() {
-        *out += "`suffix` was added to every question in training and evaluation; without it the results below do not \
-                 hold.\n\n";
-    }
+    *out += "The processor and `generation_config.json` in this directory have the run's image sizes, and greedy \
+             decoding without penalties. The chat template adds the run's prompt to a bare question, and its system \
+             prompt unless you give one.\n\n";
+    write_row_notes(out, config, facts);
     if !facts.adapter {
         let images = if config.data.schema.is_empty() { 4 } else { config.data.max_pages };
         let media =
@@ -38,6 +25,26 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
         let command = fenced("sh", &format!("vllm serve THIS_DIRECTORY{media}{dtype}"));
         *out += &format!("Served with an OpenAI-compatible API (ask with `temperature` 0):\n\n{command}\n");
         write_markup_note(out, config, "ask with `skip_special_tokens` set to false");
+    }
+}
+
+/// Says what the data's rows brought into the prompt, which the chat template cannot add.
+fn write_row_notes(out: &mut String, config: &RunConfig, facts: &Facts) {
+    if find_template_frame(&config.data).is_none() {
+        let template = fenced("text", &config.data.template);
+        *out += &format!("Each question was put together from a row's columns, as you must do too:\n\n{template}\n");
+    }
+    match &facts.row_system {
+        RowText::None => {}
+        RowText::Shared(text) => *out += &format!("The system prompt is the data's:\n\n{}\n", fenced("text", text)),
+        RowText::Own => *out += "Rows of the data had their own system messages, which you must pass yourself.\n\n",
+    }
+    if facts.row_prefill != RowText::None {
+        *out += "In training, the model continued an assistant's turn that the data had begun. To do the same, add that \
+                 turn and pass `continue_final_message=True` instead of `add_generation_prompt=True`.\n\n";
+    }
+    if let RowText::Shared(text) = &facts.row_prefill {
+        *out += &format!("It began with:\n\n{}\n", fenced("text", text));
     }
 }
 
@@ -62,18 +69,16 @@ fn write_gguf_section(out: &mut String, config: &RunConfig, facts: &Facts) {
         *out += &format!("**Warning:** {warning}.\n\n");
     }
     *out += &format!(
-        "Put any image first, and ask as in training:\n\n{}\nThe chat template adds the run's system prompt and \
-         suffix. The results below were measured before the conversion.\n\n",
+        "Put any image first, and ask as in training:\n\n{}\nThe chat template adds the rest of the run's prompt, \
+         so do not add it yourself. The results below were measured before the conversion.\n\n",
         fenced("text", &render_question(config))
     );
+    write_row_notes(out, config, facts);
 }
 
 pub(super) fn render_question(config: &RunConfig) -> String {
-    if let Some(schema) = Schema::from_section(&config.data) {
-        return schema.prompt();
-    }
-    let template = Template::parse(&config.data.template, |_| false);
-    if template.is_fixed() { template.render(|_| None) } else { "QUESTION".to_owned() }
+    let question = find_template_frame(&config.data).unwrap_or_default().question;
+    if question.is_empty() { "QUESTION".to_owned() } else { question }
 }
 
 /// The pieces of Python that depend on whether the model takes images.
@@ -85,7 +90,6 @@ struct ExampleSnippets {
     /// The value of `image`, with its comma.
     image: &'static str,
     user_content: &'static str,
-    system_content: &'static str,
 }
 
 const VISION_SNIPPETS: ExampleSnippets = ExampleSnippets {
@@ -94,8 +98,7 @@ const VISION_SNIPPETS: ExampleSnippets = ExampleSnippets {
     variables: "path, image",
     image: r#""IMAGE.png", "#,
     user_content: r#"[{"type": "image", "image": page} for page in pages]
-             + [{"type": "text", "text": question + suffix}]"#,
-    system_content: r#"[{"type": "text", "text": system}]"#,
+             + [{"type": "text", "text": question}]"#,
 };
 
 const TEXT_SNIPPETS: ExampleSnippets = ExampleSnippets {
@@ -103,8 +106,7 @@ const TEXT_SNIPPETS: ExampleSnippets = ExampleSnippets {
     processor: "AutoTokenizer",
     variables: "path",
     image: "",
-    user_content: "question + suffix",
-    system_content: "system",
+    user_content: "question",
 };
 
 const LOAD_ADAPTER: &str = "\
@@ -114,19 +116,12 @@ model = PeftModel.from_pretrained(model, path)
 
 fn render_example(config: &RunConfig, facts: &Facts) -> String {
     let question = quote(&render_question(config));
-    let suffix = quote(&quorum_data::prompt("", &config.data.suffix));
-    let ExampleSnippets { model, processor, variables, image, user_content, system_content } =
+    let ExampleSnippets { model, processor, variables, image, user_content } =
         if facts.images { VISION_SNIPPETS } else { TEXT_SNIPPETS };
 
     let peft = if facts.adapter { "from peft import PeftModel\n" } else { "" };
     let weights = if facts.adapter { r#""BASE_MODEL""# } else { "path" };
     let load_adapter = if facts.adapter { LOAD_ADAPTER } else { "" };
-
-    let mut system = String::new();
-    if !facts.row_system.is_empty() {
-        system += &format!("system = {}\n", quote(&facts.row_system));
-        system += &format!("messages.insert(0, {{\"role\": \"system\", \"content\": {system_content}}})\n");
-    }
 
     let reader = if facts.images { render_reader(&config.data) } else { String::new() };
     let pages = if facts.images { render_call(&config.data, "image") } else { String::new() };
@@ -135,11 +130,11 @@ fn render_example(config: &RunConfig, facts: &Facts) -> String {
     format!(
         r#"{peft}from transformers import {model}, {processor}
 {reader}
-{variables}, question, suffix = "THIS_DIRECTORY", {image}{question}, {suffix}
+{variables}, question = "THIS_DIRECTORY", {image}{question}
 processor = {processor}.from_pretrained(path)
 model = {model}.from_pretrained({weights}, dtype="auto", device_map="auto")
 {load_adapter}{pages}messages = [{{"role": "user", "content": {user_content}}}]
-{system}inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True,
+inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True,
                                        return_dict=True, return_tensors="pt").to(model.device)
 out = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)
 ends = model.generation_config.eos_token_id

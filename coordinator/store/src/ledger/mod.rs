@@ -26,7 +26,7 @@ pub use browse::{Browser, GroupRow};
 pub use closing::wait_until_closed;
 pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};
-pub use recover::{ABSENT_LABELS, EARLIER_ROWS, ROW_KEYS, VOTER_KEYS, WORDINGS};
+pub use recover::{ABSENT_LABELS, EARLIER_ROWS, ROW_KEYS, TRAINED_TEST_ROWS, VOTER_KEYS, WORDINGS};
 pub use recover::{Contradiction, Recovery, recover, supervised_per_step};
 pub use recover::{FUSION, KNOWN_LABELS, POOLED, REPLAY, SAMPLE_ONLY, SAMPLING_SECONDS, pool_writes, since};
 pub use repair::mended;

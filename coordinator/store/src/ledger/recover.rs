@@ -41,6 +41,8 @@ pub const WORDINGS: &str = "wordings";
 /// Meta keys of each row's content and each voter's weights, which the run's ballots belong to. Older runs lack them.
 pub const ROW_KEYS: &str = "row_keys";
 pub const VOTER_KEYS: &str = "voter_keys";
+/// Meta key of the number of test rows that are also in the training data.
+pub const TRAINED_TEST_ROWS: &str = "trained_test_rows";
 /// Meta key of what the known labels did to the newest pseudo-labels.
 const KNOWN_SUMMARY: &str = "known_summary";
 

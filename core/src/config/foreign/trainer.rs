@@ -91,7 +91,7 @@ impl Trainer {
     /// What its code does without a key of its own, as Quorum's settings.
     pub fn habits(self) -> &'static str {
         match self {
-            Self::EasyR1 => "data.suffix = ''\ncheckpoint.keep_best = true",
+            Self::EasyR1 => "data.suffix = ''",
             Self::MmUpt => "data.suffix = ''\nvote = { tie = 'first', min_answered = 0.0, min_votes = 1 }",
             // Its prompts ask for the answer after `####` or `Answer:` as often as in a box.
             Self::Verl => "data.preset = 'verl'\ntrain.precision = 'bf16'\nvote.extract.phrase = true",

@@ -51,7 +51,7 @@ pub struct ModelSection {
     /// Hugging Face checkpoint directory or hub name (`--model`). On resume the path may change, but not the content.
     pub path: String,
     /// Compute frozen vision towers, those of voters too, in 8 bits on CPUs (`--int8`).
-    /// About twice as fast; answers change slightly.
+    /// About twice as fast; some answers change. A training run's test does not use it, since the export will not.
     pub int8: bool,
 }
 
@@ -89,7 +89,7 @@ pub struct CheckpointSection {
     /// Also keep the checkpoint of every N-th step, a multiple of `checkpoint.every`; 0 = off.
     pub keep_every: u64,
     /// Save every evaluated step (`eval.every`), and keep the one with the best held-out greedy accuracy, or the newest
-    /// of those. It needs `data.test`. `--step best` chooses it.
+    /// of those. `--step best` chooses it.
     pub keep_best: bool,
     /// Megabytes of responses to keep in the ledger for inspection; the oldest are dropped first.
     /// Evaluations get a quarter of it. Votes, rewards and anything needed to resume are always kept.
@@ -98,6 +98,6 @@ pub struct CheckpointSection {
 
 impl Default for CheckpointSection {
     fn default() -> Self {
-        Self { every: 10, keep: 2, keep_every: 0, keep_best: false, texts_mb: 256 }
+        Self { every: 10, keep: 2, keep_every: 0, keep_best: true, texts_mb: 256 }
     }
 }

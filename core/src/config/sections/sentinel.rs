@@ -6,10 +6,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnTrip {
-    /// Log it and continue.
+    /// Stop a run that learns from its own vote, unless its labelled test shows a gain. Stop any other run only if it
+    /// has had nothing to learn from.
     #[default]
+    Auto,
+    /// Log it and continue.
     Note,
-    /// Stop the run and name the last good checkpoint.
+    /// Stop any run, and name the last good checkpoint.
     Stop,
     /// Continue from the last good checkpoint with half the learning rate and a stricter agreement filter, at most
     /// three times.

@@ -135,7 +135,8 @@ fn voters_have_names_without_directories_and_imply_their_recipe() {
         let usual = ["model.path=/m/student", "data.train=d", r#"teacher.voters=["google/siglip", "/x/big.csv"]"#];
         load(None, &Vec::from_iter(usual.iter().chain(set).map(|&s| s.to_owned()))).map_err(|e| e.to_string())
     };
-    assert_eq!(with(&[]), with(&["recipe=ensemble"]));
+    assert_eq!(with(&[]), with(&["recipe=ensemble_replay"]));
+    assert_eq!(with(&["objective.kind=grpo"]).unwrap().replay.share, 0.0);
     assert_eq!(with(&["recipe=adapt"]).unwrap().train.lora.projector_rank, 0);
     let weighted = with(&[r#"teacher.weights=["start=0.25", "SigLIP=0.5"]"#]).unwrap();
     assert_eq!(Vec::from_iter(Voter::all(&weighted).unwrap().iter().map(|v| v.weight)), [Some(0.25), Some(0.5), None]);

@@ -48,7 +48,7 @@ impl Fixture {
         let name = format!("patch14.{}.pixel_values_t0", file.trim_end_matches(".png"));
         let frame = floats(&self.pixels, &name);
         let channels = frame.chunks(14 * 14).flat_map(|channel| [channel, channel].concat());
-        EncodedImage { grid: [grid[0], grid[1], grid[2]], patches: Vec::from_iter(channels).into() }
+        EncodedImage::new([grid[0], grid[1], grid[2]], Vec::from_iter(channels).into())
     }
 
     pub fn floats(&self, name: &str) -> Vec<f32> {

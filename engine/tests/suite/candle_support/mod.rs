@@ -100,7 +100,7 @@ pub fn random_prompt(config: &ModelConfig, rng: &mut Rng, grids: &[[usize; 3]]) 
     for &grid in grids {
         let vision = config.vision.as_ref().unwrap();
         let patches = grid.iter().product::<usize>();
-        images.push(EncodedImage { grid, patches: rng.vec(patches * vision.patch_dim()).into() });
+        images.push(EncodedImage::new(grid, rng.vec(patches * vision.patch_dim()).into()));
         ids.push(36);
         ids.extend(vec![IMAGE; patches / (vision.spatial_merge_size * vision.spatial_merge_size)]);
         ids.push(37);

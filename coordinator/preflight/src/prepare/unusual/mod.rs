@@ -54,9 +54,6 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     found.extend(nothing_to_blank(c, known));
     found.extend(never_clear(c));
     found.extend(overruled_system(c, known.train));
-    if c.checkpoint.keep_best && c.data.test.is_empty() {
-        found.push("checkpoint.keep_best has no effect without --test".to_owned());
-    }
     if let Some(test) = known.test {
         found.extend(unasked_set(c, test));
         found.extend(origin::differs(known.train, test));

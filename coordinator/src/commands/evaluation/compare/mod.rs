@@ -26,6 +26,7 @@ use crate::options::RunOptions;
 use crate::show::stages::{self, Stage};
 use anyhow::Context;
 use page::Conclude;
+use quorum_cluster::logging::notify;
 use quorum_core::TaskKind;
 use quorum_store::rundir::compared::{COMPARE, Comparisons};
 use sample::{JudgeKind, Sample};
@@ -83,6 +84,10 @@ impl JudgementSource {
 }
 
 pub(crate) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<()> {
+    if run.int8 {
+        notify("note: --int8 has no effect: an outcome is measured as the export will run");
+    }
+    let run = &RunOptions { int8: false, ..run.clone() };
     let sides = Sides::open(run, options)?;
     let _lock = lock_comparisons(&options.run_dir)?;
     Comparisons::read(&options.run_dir).context("remove the damaged file; no judgement is lost with it")?;
@@ -117,8 +122,8 @@ pub(crate) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<
 /// Compares a finished run by the labels of the rows that its own test used, and stores the result as its outcome.
 pub(crate) fn measure_reading(run_dir: &Path, training: &RunOptions) -> anyhow::Result<()> {
     let options = CompareOptions { run_dir: run_dir.to_owned(), by_labels: true, ..CompareOptions::default() };
-    let (history, config) = crate::runs::stored::read_run(run_dir)?;
-    let run = RunOptions { int8: config.model.int8, ..training.without_settings() };
+    let (history, _) = crate::runs::stored::read_run(run_dir)?;
+    let run = RunOptions { int8: false, ..training.without_settings() };
     let mut sides = Sides::open(&run, &options)?;
     let tested = history.evals.iter().filter(|answer| answer.purpose == TaskKind::EvalGreedy.name());
     sides.keep_rows(&tested.map(|answer| answer.row).collect());

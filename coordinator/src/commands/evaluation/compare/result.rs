@@ -18,16 +18,18 @@ use super::outcome::{describe_finished, describe_unfinished};
 use super::pairs::Comparison;
 use super::sample::{JudgeKind, Sample};
 use crate::answers::results::Mean;
+use crate::models::checkpoint::load_findings;
 use crate::runs::json::read_json;
 use quorum_cluster::logging::notify;
-use quorum_core::health::NoSignal;
 use quorum_core::text::hanging;
 use quorum_labels::evaluate::Gain;
 use quorum_labels::forgetting::Forgetting;
 use quorum_labels::outcome::Outcome;
+use quorum_store::findings::Findings;
+use quorum_store::ledger::Ledger;
 use quorum_store::rundir::compared::{Compared, Comparisons};
 use quorum_store::rundir::forgetting::find_forgetting;
-use quorum_store::rundir::{REPORT, replace};
+use quorum_store::rundir::{LEDGER, REPORT, replace};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -80,7 +82,7 @@ pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample)
     let is_finished = sample.is_finished();
     let look = if is_finished { Some(save_result(run_dir, comparison, sample)?) } else { None };
     let outcome = match look {
-        Some(look) => describe_finished(&judged, look).in_run(run_dir),
+        Some(look) => present_finished(run_dir, comparison, describe_finished(&judged, look))?,
         None => describe_unfinished(tally.judged, sample.pairs().len()),
     };
 
@@ -119,6 +121,18 @@ pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample)
         fields: if is_finished { fields::conclude(&judged) } else { Vec::new() },
         valid_json: comparison.valid,
     })
+}
+
+/// Names the step and the run in a finished sample's outcome.
+fn present_finished(run_dir: &Path, comparison: &Comparison, outcome: Outcome) -> anyhow::Result<Outcome> {
+    Ok(match &comparison.checkpoint {
+        Some(weights) => read_findings(run_dir)?.present(weights.step, outcome),
+        None => outcome.in_run(run_dir),
+    })
+}
+
+fn read_findings(run_dir: &Path) -> anyhow::Result<Findings> {
+    load_findings(run_dir, &Ledger::inspect(&run_dir.join(LEDGER))?)
 }
 
 /// Saves a finished sample as the run's newest result.
@@ -160,30 +174,21 @@ fn save_result(run_dir: &Path, comparison: &Comparison, sample: &Sample) -> anyh
     let outcome = describe_finished(&judged, look);
     results.0.push(Compared { folder, checkpoint, judge, seed, tally, look, outcome });
     results.write(run_dir)?;
-    if let Err(error) = refresh_report(run_dir, &results) {
+    if let Err(error) = refresh_report(run_dir) {
         notify(&format!("warning: {REPORT} keeps its old outcome: {error:#}"));
     }
     Ok(look)
 }
 
 /// Brings the outcome and the check for forgetting up to date in a finished run's report.json.
-fn refresh_report(run_dir: &Path, results: &Comparisons) -> anyhow::Result<()> {
+fn refresh_report(run_dir: &Path) -> anyhow::Result<()> {
     if !run_dir.join(REPORT).is_file() {
         return Ok(());
     }
     let mut report: serde_json::Map<String, Value> = read_json(&run_dir.join(REPORT))?;
-    let old = json!(report);
-    let gains = serde_json::from_value(old["eval"]["gain"].clone()).ok();
-    let steps = old["steps"].as_u64().unwrap_or(0);
-    let questions = old["eval"]["after"]["n"].as_u64();
-    let evaluated = Outcome::from_gains(steps, gains, questions);
-
-    let weights_sha256 = old["weights_sha256"].as_str().unwrap_or_default();
-    let previous: Outcome = serde_json::from_value(old["outcome"].clone()).unwrap_or_default();
-    let no_signal = previous.nothing_learned.then_some(NoSignal { cause: previous.finding, remedy: previous.next });
-    let outcome = results.combine_outcomes(run_dir, weights_sha256, evaluated).with_no_signal(no_signal);
-    report.insert("outcome".into(), json!(outcome));
-    if let Some(forgetting) = find_forgetting(run_dir, weights_sha256) {
+    let findings = read_findings(run_dir)?;
+    report.insert("outcome".into(), json!(findings.conclude()));
+    if let Some(forgetting) = findings.find_forgetting(findings.choose_main_step()) {
         report.insert("forgetting".into(), json!(forgetting));
     }
     Ok(replace(run_dir, REPORT, &format!("{:#}\n", Value::Object(report)))?)

@@ -15,7 +15,6 @@ use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::terminal_width;
 use anyhow::{Context, ensure};
 use clap::Args;
-use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 use quorum_data::Record;
@@ -28,12 +27,16 @@ use scorer::Scorer;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+/// The effect of a prompt must not pass for that of training.
+const OTHER_PROMPT: &str = "--against was evaluated with another prompt; to measure a run's gain, evaluate its start \
+                            model with --config RUN_DIR/config.resolved.toml";
+
 #[derive(Debug, Clone, Args)]
 pub struct EvalOptions {
     /// Use this run's checkpoint and settings instead of --model.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: Option<PathBuf>,
-    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
     #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step, requires = "run_dir")]
     pub step: Option<u64>,
     /// Rollout workers to start on this machine. Default: 1. With 0, it waits for workers that you start yourself.
@@ -75,7 +78,6 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
     let mut other = load_other_evaluation(options, &config, &digests)?;
     let prompt_digest = digest_prompt(&config);
     if let Some(other) = &mut other {
-        warn_of_other_prompt(other, &prompt_digest);
         scorer.score(other);
     }
     let categories = options.by.as_deref().map(|column| read_categories(&config, column)).transpose()?;
@@ -107,6 +109,10 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
 
     let mut summary = EvalSummary::new(name, config.data.test.clone(), &config.eval, &answers);
     let pairing = match &other {
+        Some(other) if has_other_prompt(other, &prompt_digest) => {
+            summary.not_comparable = Some(OTHER_PROMPT);
+            Ok(())
+        }
         Some(other) => add_changes(&mut summary, &answers, other),
         None => Ok(()),
     };
@@ -153,15 +159,9 @@ fn digest_prompt(config: &RunConfig) -> String {
     digest_text(&parts.join("\0"))
 }
 
-/// A comparison of two prompts is allowed, but it must not pass for the effect of training.
-fn warn_of_other_prompt(other: &[Answered], prompt_digest: &str) {
+fn has_other_prompt(other: &[Answered], prompt_digest: &str) -> bool {
     let other_digest = other.first().and_then(|answered| answered.prompt_digest.as_deref());
-    if other_digest.is_some_and(|other_digest| other_digest != prompt_digest) {
-        notify(
-            "warning: --against was evaluated with another prompt, so the change includes the prompt's effect; to \
-             measure a run's gain, evaluate its start model with --config RUN_DIR/config.resolved.toml",
-        );
-    }
+    other_digest.is_some_and(|other_digest| other_digest != prompt_digest)
 }
 
 /// Reads the per-question results of the run in `dir`.

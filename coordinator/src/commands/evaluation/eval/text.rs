@@ -42,6 +42,9 @@ pub(super) fn format_summary(summary: &EvalSummary, terminal_width: usize) -> St
         let _ = writeln!(out, "{name:<30}  {:>19}{change}", format_mean(&summary.all, key));
     }
 
+    if let Some(reason) = summary.not_comparable {
+        let _ = writeln!(out, "\nchange: not comparable, because {reason}");
+    }
     out += &format_subsets(summary, "", &summary.fields, terminal_width);
     out += &format_subsets(summary, CHANGE, &summary.field_changes, terminal_width);
     out += &format_subsets(summary, "", &summary.categories, terminal_width);

@@ -95,6 +95,13 @@ impl CellRunner<'_> {
     fn export_model(&self, run: &Path) -> anyhow::Result<PathBuf> {
         let model = model_path(run);
         self.subruns.export(run, &model)?;
+        // All cells are asked as the table's start model is, whatever prompt a stage trained with.
+        let start_model = load_resolved(&run.join(CONFIG), &[])?.model.path;
+        if exported::has_settings(&start_model) {
+            std::fs::copy(Path::new(&start_model).join(exported::FILE), model.join(exported::FILE))?;
+        } else {
+            remove_if_present(&model.join(exported::FILE))?;
+        }
         Ok(model)
     }
 

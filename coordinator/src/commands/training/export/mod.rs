@@ -12,7 +12,7 @@ use anyhow::ensure;
 pub(crate) fn run(options: &ExportOptions) -> anyhow::Result<()> {
     if let Some(dir) = crate::labelling::run_dir::find_labelling(&options.run_dir) {
         let wants_model =
-            options.adapter || options.step.is_some() || options.format != Format::Hf || options.dtype != Dtype::Bf16;
+            options.adapter || options.step.is_some() || options.format != Format::Hf || options.dtype.is_some();
         ensure!(!wants_model, "{} has labels but no model; `quorum train` makes one", options.run_dir.display());
         crate::labelling::fingerprint::warn_of_unread_work(&dir);
         return labels::export_labels(&dir, options.data.as_deref(), &options.to, options.links);
@@ -32,7 +32,9 @@ pub(crate) fn run(options: &ExportOptions) -> anyhow::Result<()> {
     if options.format == Format::Gguf {
         return gguf::export(options);
     }
-    options.dtype.check_for_transformers()?;
+    options.dtype.map(Dtype::check_for_transformers).transpose()?;
+    let rounds_adapter = options.adapter && options.dtype == Some(Dtype::Bf16);
+    ensure!(!rounds_adapter, "--adapter always writes f32; remove --dtype");
     ensure!(options.converter.is_none(), "--converter is for --format gguf; give both, or neither");
     print(&export_and_summarize(options, Audience::User)?);
     Ok(())

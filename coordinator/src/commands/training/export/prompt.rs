@@ -7,7 +7,7 @@
 use crate::show::card::text::quote;
 use anyhow::Context;
 use quorum_data::IMAGE_PLACEHOLDER;
-use quorum_model::Processor;
+use quorum_model::{Processor, PromptFrame};
 use serde_json::{Value, json};
 
 /// Private-use characters that stand for the texts of the system, the user and the assistant.
@@ -24,7 +24,7 @@ pub(super) struct PromptPieces {
     after_system: String,
     /// Before a question that does not begin with an image.
     before_text: String,
-    /// The white space after an image. The server itself puts the model's special tokens around an image.
+    /// Between an image and the question. The server itself puts the model's special tokens around an image.
     after_image: String,
     /// After a question.
     tail: String,
@@ -33,8 +33,8 @@ pub(super) struct PromptPieces {
 }
 
 impl PromptPieces {
-    /// `suffix` follows every question.
-    pub fn from_processor(processor: &Processor, suffix: &str) -> anyhow::Result<Self> {
+    /// `frame` goes around every question.
+    pub fn from_processor(processor: &Processor, frame: &PromptFrame) -> anyhow::Result<Self> {
         let (text_head, tail) = split_around(&processor.render_prompt(None, USER, 0)?, USER)?;
         let image_head = if processor.image_processor().is_some() {
             let prompt = processor.render_prompt(None, &format!("{IMAGE_PLACEHOLDER}{USER}"), 1)?;
@@ -57,9 +57,9 @@ impl PromptPieces {
             head: strip_before_text(&text_head),
             before_system,
             after_system: strip_before_text(&text_before_user(&rest)?),
-            before_text: before_text.to_owned(),
-            after_image: image[image.trim_end().len()..].to_owned(),
-            tail: format!("{suffix}{tail}"),
+            before_text: format!("{before_text}{}", frame.before),
+            after_image: format!("{}{}", &image[image.trim_end().len()..], frame.before),
+            tail: format!("{}{tail}", frame.after),
             between_turns: strip_before_text(&between_turns),
         })
     }
@@ -157,7 +157,8 @@ mod tests {
             config.template.system = "Say \"é\" @TAIL {{ x }}.".into();
             let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(family);
             let model = Checkpoint::open(&dir).unwrap().configured(&config).unwrap();
-            let template = PromptPieces::from_processor(&model.processor, "\nBriefly.").unwrap().to_jinja_template();
+            let frame = PromptFrame { before: "Q: ".into(), after: "\nBriefly.".into(), question: String::new() };
+            let template = PromptPieces::from_processor(&model.processor, &frame).unwrap().to_jinja_template();
             let mut environment = minijinja::Environment::new();
             environment.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
             for (system, images) in [(None, 1), (Some("Other."), 1), (None, 0)] {
@@ -166,7 +167,7 @@ mod tests {
                 let messages = minijinja::Value::from_iter(system_turn.into_iter().chain([user]));
                 let served = environment.render_str(&template, context! { messages }).unwrap();
                 let trained =
-                    model.processor.render_prompt(system, &("<image>".repeat(images) + "Why?\nBriefly."), images);
+                    model.processor.render_prompt(system, &("<image>".repeat(images) + "Q: Why?\nBriefly."), images);
                 assert_eq!(served.replace("<__media_x__>", image), trained.unwrap(), "{family}");
             }
         }

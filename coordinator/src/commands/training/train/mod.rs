@@ -7,6 +7,7 @@ mod memory;
 mod setup;
 mod trackers;
 
+use super::rewind;
 use crate::general::replay;
 use crate::options::RunOptions;
 use crate::runs::active::{GRACE_PERIOD, start_run};
@@ -21,13 +22,13 @@ use ending::{StopCause, TrainingEnd, announce_end, format_resume_command, wait_f
 use final_report::write_and_print_report;
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
-use quorum_core::config::RunConfig;
+use quorum_core::config::{OnTrip, RunConfig};
 use quorum_core::shell;
 use quorum_labels::inputs::RunInputs;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
 use quorum_preflight::prepare::{
-    BIASED, PrepareError, Prepared, configuration, is_biased, prepare, prepare_checked, schema,
+    BIASED, PrepareError, Prepared, RunRequest, configuration, is_biased, prepare, prepare_checked, schema,
 };
 use quorum_server::authority::Authority;
 use quorum_server::run::RunEnd;
@@ -80,7 +81,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     }
 
     let mut prepared = match request.resume {
-        Some(_) => prepare(&request, config).await?,
+        Some(_) => prepare_resumed(&request, config).await?,
         None => prepare_checked(None, &request, config, |inputs| check_new_run(options, inputs)).await?,
     };
     if request.resume.is_none() {
@@ -110,18 +111,41 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     replay::attach(&mut prepared, &replay_sources)?;
     add_sampling_notes(options, &mut prepared);
 
-    if is_complete(&prepared) && !options.stay {
+    if let Some(end) = find_earlier_end(options, &prepared).filter(|_| !options.stay) {
         for warning in prepared.notes.iter().filter(|note| note.starts_with("warning:")) {
             logging::notify(warning);
         }
         write_and_print_report(&prepared.material, &prepared.dir, options, None).await?;
         // They may have missed steps, or be new.
-        finish_trackers(start_trackers(&prepared), &RunEnd::Complete).await?;
-        let run = shell::path(prepared.dir.path());
-        logging::notify(&format!("this run is finished; to train for longer: quorum extend {run} --steps N"));
-        return Ok(ExitCode::SUCCESS);
+        finish_trackers(start_trackers(&prepared), &end).await?;
+        if end == RunEnd::Complete {
+            let run = shell::path(prepared.dir.path());
+            logging::notify(&format!("this run is finished; to train for longer: quorum extend {run} --steps N"));
+        }
+        return announce_end(end, None, &prepared.dir, options);
     }
     train(options, prepared, sockets, &traces, bucket, &mut preemption).await
+}
+
+/// Opens a run to resume it. If the weights of its last step are lost, the steps that led to them are due again.
+async fn prepare_resumed(request: &RunRequest, config: RunConfig) -> anyhow::Result<Prepared> {
+    let prepared = prepare(request, config.clone()).await?;
+    let Some(loss) = rewind::find_lost_result(&prepared) else { return Ok(prepared) };
+    let dir = prepared.dir.path().to_owned();
+    drop(prepared);
+    let (retained, _) = rewind::take_back_to_whole_checkpoint(&dir).await?;
+    logging::notify(&format!("warning: {loss}; the steps after step {retained} are trained again"));
+    Ok(prepare(request, config).await?)
+}
+
+/// How the run ended before this command, unless it is to go on. Only `resume` lets the sentinel judge anew.
+fn find_earlier_end(options: &RunOptions, prepared: &Prepared) -> Option<RunEnd> {
+    let is_complete = is_complete(prepared);
+    let is_overruled = prepared.material.config.sentinel.on_trip == OnTrip::Note;
+    match prepared.history.halted() {
+        Some(why) if !is_overruled && (options.go_on || is_complete) => Some(RunEnd::Halted(why.to_owned())),
+        _ => is_complete.then_some(RunEnd::Complete),
+    }
 }
 
 /// Starts a prepared run, waits for its end, shuts it down and reports the result.
@@ -157,7 +181,7 @@ async fn train(
         StopSignals::watch()?.next().await;
         active_run.end(&RunEnd::Stopped).await;
         dir.remove(ENDPOINTS);
-        return Ok(ExitCode::SUCCESS);
+        return announce_end(ending.end, None, &dir, options);
     }
 
     // The dashboard stays up for the measurements that follow training.

@@ -10,6 +10,7 @@ mod source;
 use super::prompt::PromptPieces;
 use crate::models::export::{Audience, ExportedModel, export_checkpoint};
 use crate::models::export_options::{Dtype, ExportOptions};
+use crate::models::frame::find_frame;
 use crate::runs::runtime::run_interruptibly;
 use crate::show::card::fields::schema_files;
 use crate::show::card::{Facts, card};
@@ -48,18 +49,19 @@ pub(super) fn export(options: &ExportOptions) -> anyhow::Result<()> {
 fn convert(options: &ExportOptions, converter: &Converter, work: &Path) -> anyhow::Result<Facts> {
     let source = work.join("hf");
     let out = work.join("gguf");
-    let exact = ExportOptions { to: source.clone(), dtype: Dtype::F32, ..options.clone() };
-    let ExportedModel { facts, config, .. } = export_checkpoint(&exact, Audience::Converter)?;
+    let exact = ExportOptions { to: source.clone(), dtype: Some(Dtype::F32), ..options.clone() };
+    let ExportedModel { facts, config, fits_f16, .. } = export_checkpoint(&exact, Audience::Converter)?;
     let model = Checkpoint::open(&source)?;
     let serving = Serving::plan(&model);
     for warning in &serving.warnings {
         notify(&format!("warning: {warning}"));
     }
 
-    let pieces = PromptPieces::from_processor(&model.processor, &quorum_data::prompt("", &config.data.suffix))?;
+    let pieces = PromptPieces::from_processor(&model.processor, &find_frame(&config.data))?;
     source::prepare(&source, &model, &pieces.to_jinja_template())?;
     fs::create_dir(&out)?;
-    let dtype = options.dtype.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
+    let dtype = options.dtype.unwrap_or(if fits_f16 { Dtype::F16 } else { Dtype::F32 });
+    let dtype = dtype.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
     for &part in GgufPart::list_for(&model) {
         let file = out.join(part.file_name());
         converter.convert(&source, &model, part, &dtype, &file)?;
