@@ -63,7 +63,13 @@ fn assert_defaults(tables: &Value, outputs: &mut HashMap<String, String>) {
         expected.extend(leaves(differences));
         let print = || stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
         let printed = outputs.entry(arguments.clone()).or_insert_with(print);
-        let now = leaves(&toml::from_str(&printed.replace(&format!("{}/", repository().display()), "")).unwrap());
+        let mut now = leaves(&toml::from_str(printed).unwrap());
+        for value in now.values_mut() {
+            // Bundled files lie in the checkout or in the cache.
+            if let Some((_, file)) = value.rsplit_once("/assets/") {
+                *value = format!("\"assets/{file}");
+            }
+        }
         // New runs may follow newer rules, since a stored run keeps its own.
         let version = |text: &String| text.parse::<u32>().ok();
         expected.retain(|key, then| !(key.ends_with(".rules") && now.get(key).and_then(version) > version(then)));

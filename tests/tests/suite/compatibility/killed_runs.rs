@@ -2,7 +2,7 @@
 
 use crate::compatibility::released_folder::ReleasedFolder;
 use crate::compatibility::{assert_preserved, leaves};
-use quorum_tests::Cluster;
+use quorum_tests::{Cluster, stdout};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -24,10 +24,23 @@ fn a_run_of_mm_upt_resumes_to_the_weights_of_the_release() {
     assert_resumes_as_released(&folder);
 }
 
-fn assert_resumes_as_released(folder: &ReleasedFolder) {
+#[test]
+fn a_run_with_checks_for_drift_resumes_to_the_weights_and_checks_of_the_release() {
+    let folder = ReleasedFolder::copy_tiny_run("ab15acfe", "killed", "/tmp/killed-run");
+    stdout(&mut folder.command("report run"));
+    assert!(folder.read("run/report.html").contains(r#""compared":27"#), "the report has the check of step 4");
+
+    let report = assert_resumes_as_released(&folder);
+    let expected: Value = serde_json::from_str(&folder.read("report.json")).unwrap();
+    assert_eq!(report["drift"]["checks"], expected["drift"]["checks"]);
+}
+
+/// Returns the report of the resumed run.
+fn assert_resumes_as_released(folder: &ReleasedFolder) -> Value {
     let report = Cluster::spawn(&folder.at("run"), &mut folder.command("resume run --progress plain")).finish(LIMIT);
 
     let expected: Value = serde_json::from_str(&folder.read("report.json")).unwrap();
     assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());
     assert_preserved(leaves(&expected).into_keys(), &Vec::from_iter(leaves(&report).into_keys()));
+    report
 }

@@ -24,7 +24,7 @@ fn copy_labelling() -> ReleasedFolder {
 
 impl ReleasedFolder {
     /// New columns may follow the released ones, and processors round differently.
-    fn assert_same_cells(&self, released: &str, now: &str) {
+    pub fn assert_same_cells(&self, released: &str, now: &str) {
         assert_eq!(self.table(released).len(), self.table(now).len());
         for (then, now) in self.table(released).iter().zip_eq(self.table(now)) {
             for (column, cell) in then.iter().enumerate().filter(|(column, cell)| now[*column] != **cell) {

@@ -6,13 +6,14 @@ mod interfaces;
 mod killed_runs;
 mod labelling;
 mod released_folder;
-mod rust_paths;
+mod rewarded_run;
+mod spread_review;
 mod stored_run;
 
 use std::path::PathBuf;
 
 /// The releases that have snapshots, oldest first.
-const RELEASES: [&str; 4] = ["8061c0e", "c5e8fb0b", "1594bb59", "31eb2b64"];
+const RELEASES: [&str; 5] = ["8061c0e", "c5e8fb0b", "1594bb59", "31eb2b64", "ab15acfe"];
 
 fn fixtures(release: &str) -> PathBuf {
     quorum_tests::repository().join("tests/fixtures").join(release)

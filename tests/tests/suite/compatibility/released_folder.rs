@@ -15,6 +15,15 @@ impl ReleasedFolder {
         folder
     }
 
+    /// A folder with the training run `run`, which began in `original` with the tiny model and its questions.
+    pub fn copy_tiny_run(release: &str, name: &str, original: &str) -> Self {
+        let folder = Self::copy(release, name);
+        folder.link_model("tiny_digits/model", "model");
+        folder.link_model("tiny_digits/questions.parquet", "questions.parquet");
+        folder.relocate("run/config.resolved.toml", original);
+        folder
+    }
+
     pub fn link_model(&self, fixture: &str, name: &str) {
         std::os::unix::fs::symlink(repository().join("tests/fixtures").join(fixture), self.at(name)).unwrap();
     }
