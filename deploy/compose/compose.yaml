@@ -13,10 +13,13 @@ name: quorum
 x-process: &process
   image: ${QUORUM_IMAGE:-quorum:cpu}
   read_only: true
+  # Not after the run is complete or stopped by its sentinel: supervise.sh then exits with 0.
   restart: on-failure
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
+
+x-supervisor: &supervisor ./supervise.sh:/opt/quorum/supervise.sh:ro
 
 x-member: &member
   QUORUM_COORDINATOR: https://coordinator:7070
@@ -47,11 +50,14 @@ services:
       - certs-coordinator:/etc/quorum/coordinator
       - certs-member:/etc/quorum/member
       - certs-scrape:/etc/quorum/scrape
+      # A new volume gets the owner of the folder at which it is first mounted.
+      - state:/var/lib/quorum
 
   coordinator:
     <<: *process
     depends_on:
       init: {condition: service_completed_successfully}
+    entrypoint: [sh, /opt/quorum/supervise.sh, coordinator]
     # After a crash the container starts again and goes on with the same run.
     command:
       - coordinator
@@ -70,6 +76,8 @@ services:
       QUORUM_SET: "run.dir=/var/lib/quorum/run;${QUORUM_SETTINGS:-}"
     ports: ["127.0.0.1:${QUORUM_HTTP_PORT:-7071}:7071"]
     volumes:
+      - *supervisor
+      - state:/run/quorum
       - certs-coordinator:/etc/quorum/coordinator:ro
       - certs-member:/etc/quorum/member:ro
       - run:/var/lib/quorum
@@ -79,11 +87,14 @@ services:
   learner:
     <<: *process
     depends_on: [coordinator]
+    entrypoint: [sh, /opt/quorum/supervise.sh, member]
     command: [learner, --metrics, "0.0.0.0:7072"]
     environment:
       <<: *member
       QUORUM_ID: learner-0
     volumes:
+      - *supervisor
+      - state:/run/quorum:ro
       - certs-member:/etc/quorum/member:ro
       - run:/var/lib/quorum
       - ${QUORUM_DATA:-../../assets/data}:/data:ro
@@ -93,11 +104,14 @@ services:
   worker-0: &worker
     <<: *process
     depends_on: [coordinator]
+    entrypoint: [sh, /opt/quorum/supervise.sh, member]
     command: [rollout-worker, --metrics, "0.0.0.0:7072"]
     environment:
       <<: *member
       QUORUM_ID: worker-0
     volumes:
+      - *supervisor
+      - state:/run/quorum:ro
       - certs-member:/etc/quorum/member:ro
     deploy: {resources: {limits: {cpus: "${QUORUM_CPUS:-2}", memory: 2g, pids: 256}}}
 
@@ -110,13 +124,14 @@ services:
   worker-vllm:
     <<: *worker
     profiles: [vllm]
-    # As long as the server loads, it is started again.
-    restart: unless-stopped
+    # As long as the server loads, it fails and is started again.
     command: [rollout-worker, --metrics, "0.0.0.0:7072", --engine-url, "http://engine:8000", --engine-dir, /var/lib/quorum]
     environment:
       <<: *member
       QUORUM_ID: worker-vllm
     volumes:
+      - *supervisor
+      - state:/run/quorum:ro
       - certs-member:/etc/quorum/member:ro
       - engine:/var/lib/quorum
     deploy: {resources: {limits: {cpus: "${QUORUM_CPUS:-2}", memory: "${QUORUM_WORKER_MEMORY:-40g}", pids: 256}}}
@@ -180,6 +195,7 @@ volumes:
   certs-member: {}
   certs-scrape: {}
   run: {}
+  state: {}
   engine: {}
   prometheus: {}
   grafana: {}

@@ -92,8 +92,8 @@ if [[ $end =~ ^[0-9]+$ ]]; then
   fi
 fi
 while :; do
-  if [ -e "$QUORUM_RUN_DIR/ledger.db" ]; then run=(--resume "$QUORUM_RUN_DIR"); else run=(--set "run.dir=$QUORUM_RUN_DIR"); fi
-  coordinator "${run[@]}" "${listen[@]}" --ranks "$ranks" --progress plain "$@" &
+  # If the sentinel has stopped the run, --continue trains no further and exits with 3, which ends the job.
+  coordinator --continue --set "run.dir=$QUORUM_RUN_DIR" "${listen[@]}" --ranks "$ranks" --progress plain "$@" &
   coordinator=$!
   # A trapped signal ends `wait` before the process has ended.
   while wait "$coordinator"; status=$?; kill -0 "$coordinator" 2>/dev/null; do :; done

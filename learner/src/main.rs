@@ -23,6 +23,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The pause between being fenced and joining again.
 const REJOIN_PAUSE: Duration = Duration::from_millis(300);
+/// With `--stay`, the pause between attempts to join a run that has failed or was stopped.
+const ENDED_RUN_PAUSE: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
     transport::die_with_mpirun();
@@ -133,7 +135,18 @@ fn serve(
     let metrics_address = runtime.block_on(metrics::start(&options.member.page()))?;
     let mut join = make_join_options(options, world_rank, metrics_address);
     loop {
-        let mut connection = Connection::join(&join, options, runtime, stop)?;
+        let mut connection = match Connection::join(&join, options, runtime, stop) {
+            // A supervisor would start this process again and again, for as long as the coordinator stays.
+            Err(error) if options.stay && error.is_run_failed() => {
+                tracing::error!("{error}");
+                let pause = async { tokio::time::timeout(ENDED_RUN_PAUSE, stop.cancelled()).await };
+                if runtime.block_on(pause).is_ok() {
+                    return Ok(());
+                }
+                continue;
+            }
+            connection => connection?,
+        };
         let session = connection.session.clone();
         // Any later join must find the same run with the same configuration.
         join.run_id.clone_from(&session.reply.run_id);

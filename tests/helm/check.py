@@ -131,6 +131,20 @@ def check_safety(where, documents, faults):
                 faults.say(f"{where}, {name}", what)
 
 
+def check_stop_is_final(where, documents, faults):
+    """Kubernetes must have no reason to restart the coordinator or the learner after the sentinel has stopped the run."""
+    for document in documents:
+        spec = document.get("spec", {})
+        if document["kind"] in ("StatefulSet", "Deployment") and "--stay" not in spec["template"]["spec"]["containers"][0]["args"]:
+            faults.say(where, f"{document['metadata']['name']} exits after the run, and would be restarted")
+        if document["kind"] == "JobSet":
+            job = spec["replicatedJobs"][0]["template"]["spec"]
+            codes = [rule["onExitCodes"]["values"] for rule in job["podFailurePolicy"]["rules"] if rule["action"] == "FailJob"]
+            reasons = [rule["onJobFailureReasons"] for rule in spec["failurePolicy"]["rules"] if rule["action"] == "FailJobSet"]
+            if (codes, job["template"]["spec"]["restartPolicy"], reasons) != ([[3]], "Never", [["PodFailurePolicy"]]):
+                faults.say(where, "status 3 of the coordinator does not end the JobSet")
+
+
 def normal(documents):
     """Text to compare: sorted keys; dashboards and rules by the name of the file they equal, so that a new panel leaves this text as it is."""
     for document in documents:
@@ -164,6 +178,7 @@ def check_rendering(helm, values, faults, update):
             except Exception as error:
                 faults.say(f"{where}, {document['kind']} {document['metadata']['name']}", str(error).splitlines()[0])
         check_safety(where, documents, faults)
+        check_stop_is_final(where, documents, faults)
         if version == GOLDEN_VERSION:
             check_golden(name, normal(documents), faults, update)
     bare = template(helm, values, GOLDEN_VERSION, operator_there=False)

@@ -3,6 +3,7 @@
 import json
 import os
 import runpy
+import shutil
 import subprocess
 import sysconfig
 from pathlib import Path
@@ -174,6 +175,46 @@ def test_a_faulty_function_stops_the_run_which_resumes_once_it_is_fixed(fault, m
     assert "faulty.py has changed since the run began" in quorum("resume", "run")
     train(*flags, out="undisturbed")
     assert read_weights("run") == read_weights("undisturbed")
+
+
+EDITING = """
+import os, sys
+from pathlib import Path
+import helper
+
+def score(completions, trainer_state, **kwargs):
+    if trainer_state.global_step == 1 and os.path.exists("armed"):
+        os.remove("armed")
+        Path(__file__).write_text(Path(__file__).read_text().replace("BASE = " + "1", "BASE = 100"))
+        {}
+        os._exit(1)
+    weight = float(Path(__file__).with_name("weight.txt").read_text())
+    return [weight * (BASE + helper.BONUS) + len(text) % 2 for text in completions]
+
+BASE = 1
+"""
+
+
+@pytest.mark.parametrize("edit", ["Path(helper.__file__).write_text('BONUS = 200')", "os.remove(helper.__file__)"])
+def test_a_run_keeps_its_function_in_a_new_process_and_on_resume(edit):
+    Path("mine").mkdir()
+    Path("mine/editing.py").write_text(EDITING.format(edit))
+    Path("mine/helper.py").write_text("BONUS = 2")
+    Path("mine/weight.txt").write_text("2")
+    Path("armed").touch()
+    train("--reward", "mine/editing.py:score")
+    assert not Path("armed").exists()
+
+    printed = " ".join(quorum("extend", "run", "--steps", "3", "--workers", "1").split())
+    assert "helper.py has changed since the run began, which keeps its original" in printed
+    responses = read_responses()
+    assert set(responses.step) == {1, 2, 3}
+    assert set(responses.reward) <= {6, 7}
+
+    shutil.rmtree("run/reward-code")
+    Path("mine/helper.py").write_text("BONUS = 200")
+    assert "new ones get the new function's" in " ".join(quorum("extend", "run", "--steps=4", "--workers=1").split())
+    assert set(read_responses().query("step == 4").reward) <= {600, 601}
 
 
 def test_a_resume_notices_changed_columns():

@@ -59,6 +59,7 @@ pub mod reader;
 pub mod replay;
 pub mod reply;
 pub mod reward;
+pub mod reward_code;
 #[doc(hidden)]
 pub mod reward_functions;
 pub mod reward_program;

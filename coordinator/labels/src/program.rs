@@ -1,8 +1,11 @@
 //! A pool of copies of a user's program that answers each input line with one line.
-//! Copies start on demand, and are replaced when they exit or time out.
+//! Copies start on demand, and are replaced when they exit or time out. They end with the coordinator.
 
 use quorum_cluster::process::Child;
+use quorum_core::config::sources::expand_home;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,6 +23,8 @@ const TRIES: u32 = 2;
 const LONGEST: u64 = 1 << 24;
 /// Bytes read from the end of a log to find its last line.
 const TAIL: i64 = 4096;
+const SCRIPT_EXTENSIONS: [&str; 13] =
+    ["py", "sh", "bash", "js", "mjs", "ts", "rb", "pl", "lua", "R", "jl", "php", "jar"];
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -34,16 +39,56 @@ pub(super) enum NoAnswer {
     Unasked,
 }
 
-/// Makes the command that starts a copy. The public types that hold one must stay unwind-safe.
-pub(super) type Launch = Box<dyn Fn() -> Command + Send + Sync + std::panic::RefUnwindSafe>;
+/// Makes the command that starts a copy.
+pub(super) type Launch = Box<dyn Fn() -> io::Result<Command> + Send + Sync>;
 
+/// A command's scripts cannot be run from a copy, so no further process starts once one of them has been edited.
 pub(super) fn launch_in_shell(command: &str) -> Launch {
     let command = command.to_owned();
+    let scripts = Vec::from_iter(list_scripts(&command).map(|script| (hash_file(&script), script)));
     Box::new(move || {
+        if let Some((_, script)) = scripts.iter().find(|(hash, script)| hash_file(script) != *hash) {
+            return Err(io::Error::other(format!(
+                "{} was changed during the run, and two versions would answer side by side; put it back, or resume to \
+                 go on with the new one",
+                script.display()
+            )));
+        }
         let mut shell = Command::new("sh");
         shell.args(["-c", &command]);
-        shell
+        Ok(shell)
     })
+}
+
+/// The scripts and executables that a shell command names. It may well write to its other files.
+fn list_scripts(command: &str) -> impl Iterator<Item = PathBuf> {
+    let words = command.split(|c: char| c.is_whitespace() || "'\";|&()".contains(c));
+    let quoted = command.split(['\'', '"']).filter(|part| part.contains(' '));
+    words.chain(quoted).map(|word| PathBuf::from(expand_home(word))).filter(|path| {
+        let Ok(file) = path.metadata() else { return false };
+        let is_executable = path.extension().is_none() && file.mode() & 0o111 != 0;
+        let is_script = SCRIPT_EXTENSIONS.iter().any(|extension| path.extension() == Some(extension.as_ref()));
+        file.is_file() && (is_executable || is_script)
+    })
+}
+
+fn hash_file(path: &Path) -> Option<blake3::Hash> {
+    Some(blake3::Hasher::new().update_reader(std::fs::File::open(path).ok()?).ok()?.finalize())
+}
+
+/// Starts a process that kills its process group once this process is gone, even after SIGKILL: it waits for the end of
+/// a pipe that only this process holds. It joins the group of `leader`, or else leads a new one.
+pub(super) fn start_guard(leader: Option<&Child>) -> io::Result<Child> {
+    let mut guard = Command::new("/bin/sh");
+    guard
+        .args(["-c", "read -r line; kill -s KILL 0"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    match leader {
+        Some(leader) => Child::spawn(guard.process_group(leader.id().cast_signed())),
+        None => Child::spawn_group(&mut guard),
+    }
 }
 
 /// The copies of a program.
@@ -62,6 +107,11 @@ impl ProgramPool {
         let permits = Semaphore::new(COPIES);
         let idle = Mutex::default();
         Self { launch, deadline, log: log.to_owned(), permits, idle }
+    }
+
+    /// Starts a copy before the first line. If that fails, the first line tries again and reports why.
+    pub fn start_early(&self) {
+        self.lock_idle().extend(self.start().ok());
     }
 
     /// The answer to `line`, without the newline.
@@ -112,14 +162,19 @@ impl ProgramPool {
 
     fn start(&self) -> io::Result<Program> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log)?;
-        let mut command = (self.launch)();
+        let mut command = (self.launch)()?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
         let mut child = Child::spawn_group(&mut command)?;
+        let guard = match start_guard(Some(&child)) {
+            // On macOS, the group of a program that has ended cannot be joined.
+            Err(_) if child.has_exited() => None,
+            guard => Some(guard?),
+        };
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (input, output) = pipes.ok_or_else(|| io::Error::other("it has no pipes"))?;
         let input = ChildStdin::from_std(input)?;
         let output = BufReader::new(ChildStdout::from_std(output)?);
-        Ok(Program { _child: child, input, output })
+        Ok(Program { _child: child, _guard: guard, input, output })
     }
 }
 
@@ -142,6 +197,7 @@ fn read_tail(log: &Path) -> io::Result<String> {
 /// One copy.
 struct Program {
     _child: Child,
+    _guard: Option<Child>,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
@@ -225,6 +281,22 @@ mod tests {
         let error = programs(dir.path(), "sleep 60 & sleep 60", 0.2).ask("a").await.unwrap_err().to_string();
         assert!(error.contains("within 0.2 s"), "{error}");
         assert!(began.elapsed() < Duration::from_secs(20), "{error}");
+    }
+
+    #[tokio::test]
+    async fn no_copy_starts_from_an_edited_script() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = dir.path().join("once.sh");
+        let notes = dir.path().join("notes.txt");
+        std::fs::write(&script, "read -r line; echo $line >> $1; echo first").unwrap();
+        std::fs::write(&notes, "").unwrap();
+        let once = programs(dir.path(), &format!("sh '{}' {}", script.display(), notes.display()), 20.0);
+        for line in ["a", "b"] {
+            assert_eq!(once.ask(line).await.unwrap(), "first");
+        }
+        std::fs::write(&script, "read -r line; echo second").unwrap();
+        let error = once.ask("c").await.unwrap_err().to_string();
+        assert!(error.contains("once.sh was changed during the run"), "{error}");
     }
 
     #[tokio::test]

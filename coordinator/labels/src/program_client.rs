@@ -77,6 +77,10 @@ impl ProgramClient {
         Self(Arc::new(ClientState { wording, log, programs, replies: Mutex::default() }))
     }
 
+    pub fn start_early(&self) {
+        self.0.programs.start_early();
+    }
+
     /// Sends `line` to the program and parses the reply with `parse`.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ The settings are JSON in the variable QUORUM_REWARD.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import functools
 import importlib.util
@@ -244,13 +245,15 @@ def import_file(file: str) -> ModuleType:
     sys.path.extend([str(Path(file).parent), os.getcwd()])
     name = f"quorum_reward_{len(sys.modules)}"
     spec = importlib.util.spec_from_file_location(name, file)
-    if spec is None or spec.loader is None or not Path(file).is_file():
-        raise RewardError(f"cannot be found: there is no file {file}")
+    if spec is None or spec.loader is None:
+        raise RewardError(f"cannot be imported from {file}")
     module = importlib.util.module_from_spec(spec)
     sys.modules[name] = module
     try:
         spec.loader.exec_module(module)
     except (Exception, SystemExit) as error:
+        if isinstance(error, FileNotFoundError) and error.filename == file:
+            raise RewardError(f"cannot be found: there is no file {file}") from error
         advice = f"; install it for {sys.executable}" if isinstance(error, ModuleNotFoundError) else ""
         raise RewardError(f"cannot be imported from {file}: {describe_exception(error)}{advice}") from error
     return module
@@ -374,7 +377,14 @@ def main() -> None:
         # A thread that the user's module has started must not keep this process alive.
         os._exit(0)
 
+    keeper: Json = {"__name__": "quorum_reward_code"}
+    exec(compile(settings["keeper"]["source"], "<quorum>", "exec"), keeper)  # noqa: S102
+    keeper["keep_sources"](Path(settings["keeper"]["folder"]))
+
     functions: list[Function] = []
+    # The run keeps its functions from now on. A fault shows again with the first request, and is reported then.
+    with contextlib.suppress(RewardError):
+        functions = load_functions(settings)
     for line in requests:
         try:
             functions = functions or load_functions(settings)

@@ -11,18 +11,23 @@
 //! further arguments, as a JSON object.
 
 use crate::inputs::RunInputs;
+use crate::program::start_guard;
 use crate::program_client::{ProgramClient, Wording};
+use crate::reward_code::RewardCode;
 use quorum_cluster::process::{ask, python};
 use quorum_core::Group;
 use quorum_core::answer::Label;
 use quorum_core::config::{GroundTruth, RunConfig};
 use quorum_core::reward::RewardFunction;
 use serde_json::{Value, json};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 const PROGRAM: &str = include_str!("reward_functions.py");
+/// Runs before the program in a run, and changes how Python imports.
+const KEEPER: &str = include_str!("reward_code.py");
 /// Where the functions' output and tracebacks go, in RUN_DIR/logs.
 const LOG: &str = "reward.log";
 /// The columns in which functions look for the ground truth, beside `data.answer_column`.
@@ -44,12 +49,16 @@ fn make_settings(config: &RunConfig) -> Value {
     json!({"functions": RewardFunction::list(config), "kwargs": kwargs, "steps": config.run.steps})
 }
 
-pub(super) fn connect(config: &RunConfig, logs: &Path) -> ProgramClient {
-    let settings = make_settings(config);
+/// Starts a copy at once, so that the run keeps the functions as they are now.
+pub(super) fn connect(config: &RunConfig, code: &RewardCode, logs: &Path) -> ProgramClient {
+    let mut settings = make_settings(config);
+    settings["keeper"] = json!({"source": KEEPER, "folder": code.open().to_string_lossy()});
     let remedy = format!("logs/{LOG} has its output; fix it and resume");
     let wording = Wording { name: "the reward function".to_owned(), remedy };
-    let launch = Box::new(move || make_command(&settings));
-    ProgramClient::from_launch(launch, wording, config.rollout.reward_seconds, logs, LOG)
+    let launch = Box::new(move || Ok(make_command(&settings)));
+    let client = ProgramClient::from_launch(launch, wording, config.rollout.reward_seconds, logs, LOG);
+    client.start_early();
+    client
 }
 
 /// Imports the functions, and checks that the data has what they ask for. Does nothing in a run without any.
@@ -67,7 +76,11 @@ pub fn check(inputs: &RunInputs) -> Result<(), String> {
     settings["check"] = Value::Object(names.collect());
 
     let timeout = Duration::from_secs_f64(2.0 * config.rollout.reward_seconds);
-    let needs_truth = ask(&mut make_command(&settings), timeout).map_err(|why| match why {
+    // An import may start processes, which end with the guard.
+    let guard = start_guard(None).map_err(|error| format!("cannot start the reward function: {error}"))?;
+    let mut command = make_command(&settings);
+    command.process_group(guard.id().cast_signed());
+    let needs_truth = ask(&mut command, timeout).map_err(|why| match why {
         _ if why.contains("(os error 2)") => "--reward needs Python, and python3 is not on PATH".to_owned(),
         _ if why.contains("did not finish") => format!("importing the reward function: {why} (rollout.reward_seconds)"),
         _ => format!("the reward function {why}"),

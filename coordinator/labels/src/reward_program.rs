@@ -16,6 +16,7 @@ use crate::evaluate::average;
 use crate::inputs::RunInputs;
 use crate::program_client::{ProgramClient, SHOWN, Subject};
 use crate::reward::length_penalty;
+use crate::reward_code::RewardCode;
 use crate::reward_functions;
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
@@ -39,7 +40,11 @@ pub const REWARD_BY_PART: &str = "reward_by_part";
 
 /// Computes rewards with the user's program. Cheap to clone.
 #[derive(Clone)]
-pub struct RewardProgram(ProgramClient);
+pub struct RewardProgram {
+    client: ProgramClient,
+    /// With reward functions.
+    code: Option<RewardCode>,
+}
 
 /// What the user's code made of a group, beside its rewards.
 #[doc(hidden)]
@@ -59,9 +64,13 @@ impl RewardProgram {
             _ if !config.objective.kind.samples() => None,
             RewardSource::Command => {
                 let command = &rollout.reward_command;
-                Some(Self(ProgramClient::new("rollout.reward_command", command, rollout.reward_seconds, logs, LOG)))
+                let client = ProgramClient::new("rollout.reward_command", command, rollout.reward_seconds, logs, LOG);
+                Some(Self { client, code: None })
             }
-            RewardSource::Function => Some(Self(reward_functions::connect(config, logs))),
+            RewardSource::Function => {
+                let code = RewardCode::from_config(config);
+                Some(Self { client: reward_functions::connect(config, &code, logs), code: Some(code) })
+            }
             _ => None,
         }
     }
@@ -103,7 +112,12 @@ impl RewardProgram {
     async fn ask(&self, group: &Group, request: Value) -> Result<GroupRewards, String> {
         let task = Task { purpose: TaskKind::Train, step: group.step, slot: group.slot };
         let subject = Subject { task, row: group.prompt };
-        self.0.ask(subject, request.to_string(), |reply| parse_reply(reply, group.completions.len())).await
+        let parse = |reply: &str| parse_reply(reply, group.completions.len());
+        let rewards = self.client.ask(subject, request.to_string(), parse).await;
+        if let Some(code) = self.code.as_ref().filter(|_| rewards.is_err()) {
+            code.mark_failed();
+        }
+        rewards
     }
 }
 

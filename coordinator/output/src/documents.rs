@@ -59,8 +59,11 @@ impl DocumentTable {
     }
 
     /// Each field has one of the `columns`, under its dotted name.
-    pub fn write<R>(&self, rows: &[R], columns: Columns<R>, provenance: Option<FindProvenance>) -> anyhow::Result<()> {
-        self.write_with_aids(rows, columns, provenance, &SheetAids::default())
+    /// Returns how many texts were shortened to fit the cells of a workbook.
+    pub fn write<R>(&self, rows: &[R], columns: Columns<R>) -> anyhow::Result<u64> {
+        let aids = SheetAids::for_reading();
+        self.write_with_aids(rows, columns, None, &aids)?;
+        Ok(aids.shortened.unwrap_or_default().get())
     }
 
     #[doc(hidden)]
@@ -95,9 +98,12 @@ impl DocumentTable {
         self.file.output.write_with(|draft| {
             let mut sheets = Sheets::default();
             sheets.add(ListTable::DOCUMENTS, &lines, &flat, aids)?;
+            // Links and choices belong to the columns of the documents.
+            let plain = SheetAids::default();
+            let list_aids = if aids.shortened.is_some() { aids } else { &plain };
             for (table, items) in lists {
                 sheets
-                    .add(&table.name, items, &list_item_columns(table, provenance.is_some()), &SheetAids::default())
+                    .add(&table.name, items, &list_item_columns(table, provenance.is_some()), list_aids)
                     .with_context(|| format!("the sheet `{}`", table.name))?;
             }
             sheets.save(draft)

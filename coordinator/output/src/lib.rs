@@ -1,5 +1,5 @@
-//! Output files of commands. They are validated before any work starts, never overwrite an input, and are
-//! written atomically.
+//! Output files of commands. They are validated before any work starts, replace only an earlier output of the
+//! same kind, and are written atomically.
 //!
 //! In CSV, text that a spreadsheet would compute, such as `=1+1`, gets a leading apostrophe. In a workbook, each image
 //! is a link unless its path has `#` or `%`. The answers are a drop-down menu if they have no commas and at most 255
@@ -11,6 +11,7 @@ mod deprecated;
 #[doc(hidden)]
 pub mod documents;
 mod inputs;
+mod kind;
 pub mod label_studio;
 pub mod print;
 #[doc(hidden)]
@@ -21,8 +22,9 @@ mod tests;
 mod workbook;
 
 pub use inputs::Inputs;
+pub use kind::OutputKind;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use quorum_data::Dataset;
 use quorum_store::rundir::reviewed::REVIEW;
 use std::fs::{self, File, Permissions};
@@ -38,7 +40,8 @@ pub struct Output {
     /// The path as the user gave it.
     path: PathBuf,
     target: Target,
-    replaces: bool,
+    /// What it may replace, beside an empty file.
+    replaces: Option<OutputKind>,
     mode: u32,
 }
 
@@ -51,9 +54,20 @@ enum Target {
 }
 
 impl Output {
-    /// A file that may replace an earlier result.
-    pub fn new(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+    /// A file that may replace an earlier output of its `kind`.
+    pub fn new(path: &Path, inputs: &Inputs, kind: OutputKind) -> anyhow::Result<Self> {
         inputs.protect(path)?;
+        Self::open(path, Some(kind))
+    }
+
+    /// A file that must not overwrite existing content. Creates its parent directory.
+    pub fn fresh(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
+        inputs.protect(path)?;
+        path.parent().map_or(Ok(()), fs::create_dir_all).with_context(|| unwritable(path))?;
+        Self::open(path, None)
+    }
+
+    fn open(path: &Path, replaces: Option<OutputKind>) -> anyhow::Result<Self> {
         let is_dir = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
         ensure!(!is_dir, "cannot write {}: it is a directory; give a file name", path.display());
         let descriptor = ["/dev/stderr", "/dev/fd", "/proc/self/fd"].iter().any(|prefix| path.starts_with(prefix));
@@ -63,17 +77,10 @@ impl Output {
             _ => Target::File(resolved(path)),
         };
         let mode = fs::metadata(path).map_or(0o666, |old| old.mode() | 0o600);
-        let output = Self { path: path.to_owned(), target, replaces: true, mode };
+        let output = Self { path: path.to_owned(), target, replaces, mode };
+        output.check_free()?;
         output.draft().with_context(|| unwritable(path))?;
         Ok(output)
-    }
-
-    /// A file that must not overwrite existing content. Creates its parent directory.
-    pub fn fresh(path: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        inputs.protect(path)?;
-        path.parent().map_or(Ok(()), fs::create_dir_all).with_context(|| unwritable(path))?;
-        let output = Self { replaces: false, ..Self::new(path, &Inputs::default())? };
-        output.check_free().map(|()| output)
     }
 
     /// Limits the file's permissions to `mode` from the moment it is created.
@@ -112,9 +119,15 @@ impl Output {
     }
 
     fn check_free(&self) -> anyhow::Result<()> {
-        let taken = !self.replaces && fs::metadata(&self.path).is_ok_and(|found| found.len() > 0);
-        ensure!(!taken, "{} exists; move it aside, or choose another file", self.path.display());
-        Ok(())
+        let shown = self.path.display();
+        let has_content = fs::metadata(&self.path).is_ok_and(|found| found.len() > 0);
+        match (&self.target, self.replaces) {
+            (_, None) if has_content => bail!("{shown} exists; move it aside, or choose another file"),
+            (Target::File(file), Some(kind)) if has_content && !kind.matches(file) => {
+                bail!("{shown} exists, and is not {}; move it aside, or choose another file", kind.describe())
+            }
+            _ => Ok(()),
+        }
     }
 
     fn draft(&self) -> io::Result<NamedTempFile> {

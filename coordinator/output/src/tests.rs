@@ -1,6 +1,8 @@
 use super::*;
 use std::os::unix::fs::symlink;
 
+const REPORT: &str = "<!doctype html>\n<script>window.QUORUM_REPORT = {};</script>";
+
 #[test]
 fn no_name_of_an_input_is_an_output() {
     let dir = tempfile::tempdir().unwrap();
@@ -9,7 +11,7 @@ fn no_name_of_an_input_is_an_output() {
     let results = ["model/eval.jsonl", "run/eval-mine.jsonl", "run/report.html"];
     for name in read.iter().chain(&results) {
         fs::create_dir_all(at(name).parent().unwrap()).unwrap();
-        fs::write(at(name), "old").unwrap();
+        fs::write(at(name), REPORT).unwrap();
     }
     fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/circles/red.png"), at("photo")).unwrap();
     for (target, link) in [("blob", "set/data/test-1.parquet"), ("labels", "soft"), ("set", "set/loop")] {
@@ -22,10 +24,10 @@ fn no_name_of_an_input_is_an_output() {
     let inputs = Inputs::from_config(&config).run(&at("run"));
     let indirect = ["soft", "hard", "photo", "none/../labels", "set/test-2.jsonl", "run/eval-7.jsonl", "run", "none/a"];
     for name in read.iter().chain(&indirect) {
-        assert!(Output::new(&at(name), &inputs).is_err(), "{name}");
+        assert!(Output::new(&at(name), &inputs, OutputKind::Report).is_err(), "{name}");
     }
     for name in results.iter().chain(&["set/results.jsonl"]) {
-        Output::new(&at(name), &inputs).unwrap().write("new").unwrap();
+        Output::new(&at(name), &inputs, OutputKind::Report).unwrap().write("new").unwrap();
         assert_eq!(fs::read(at(name)).unwrap(), b"new");
     }
     assert!(["model", "labels", "run/checkpoints/new"].iter().all(|name| directory(&at(name)).is_err()));
@@ -38,7 +40,7 @@ fn a_failed_write_leaves_the_old_file_and_a_link_stays_a_link() {
     let file = dir.path().join("file");
     let link = dir.path().join("link");
     symlink("file", &link).unwrap();
-    let output = Output::new(&link, &Inputs::default()).unwrap();
+    let output = Output::new(&link, &Inputs::default(), OutputKind::Report).unwrap();
     output.write("old").unwrap();
     let failed = output.write_with::<()>(|draft| {
         fs::write(draft, "half")?;

@@ -53,7 +53,7 @@ fn fill_sheet<R>(
                 (Value::Null, _) => continue,
                 (Value::Bool(truth), _) => sheet.write_boolean(line, index, truth),
                 (_, Some(number)) => sheet.write_number(line, index, number),
-                (value, None) => sheet.write_string_with_format(line, index, text_of(value), &as_text),
+                (value, None) => sheet.write_string_with_format(line, index, aids.fit_cell(text_of(value)), &as_text),
             };
             written.with_context(|| format!("`{name}` on line {} does not fit a workbook; write CSV", line + 1))?;
             if *name == "image" {

@@ -4,6 +4,7 @@
 mod cluster;
 mod evaluation;
 mod help;
+mod ignored;
 mod labelling;
 mod monitoring;
 mod placement;
@@ -31,7 +32,8 @@ use evaluation::ask::AskOptions;
 use evaluation::compare::CompareOptions;
 use evaluation::eval::EvalOptions;
 use evaluation::{answer, ask, compare, eval};
-use help::{BareData, ByJob, Ignored};
+use help::{BareData, ByJob};
+use ignored::TypedOptions;
 use labelling::label::LabelOptions;
 use labelling::review::ReviewOptions;
 use labelling::{label, review};
@@ -60,7 +62,7 @@ use training::{export, extend, plan, probe, resume, train};
 pub struct Cli {
     // First, because reading the other fields consumes the matches.
     #[command(flatten)]
-    pub ignored: Ignored,
+    typed: TypedOptions,
     #[command(flatten)]
     bare_data: BareData,
     #[command(flatten)]
@@ -277,14 +279,15 @@ fn load_vote_rule(options: &RunOptions) -> anyhow::Result<quorum_core::vote::Vot
 /// # Errors
 /// One line for the user.
 pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
-    if cli.ignored.has("voter") {
+    let warnings = cli.check_ignored()?;
+    if cli.typed.is_unused("voter") {
         // Voters would imply a recipe.
         cli.run.voter = Default::default();
         cli.run.voter_weight = Default::default();
         cli.run.known_labels = Default::default();
     }
 
-    if cli.ignored.has("reward") {
+    if cli.typed.is_unused("reward") {
         cli.run.reward = Default::default();
     }
 
@@ -295,12 +298,12 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
 
     let bare_data = place_bare_data(&mut cli)?;
     typed_words::remember(&cli.run, bare_data.as_deref());
-    if !cli.ignored.has("schema") {
+    if !cli.typed.is_unused("schema") {
         cli.run.read_schema()?;
     } else {
         cli.run.locale = None;
     }
-    for warning in cli.ignored.warnings() {
+    for warning in warnings {
         quorum_cluster::logging::notify(&format!("warning: {warning}"));
     }
 

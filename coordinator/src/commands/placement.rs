@@ -18,16 +18,16 @@ use std::path::{Path, PathBuf};
 const LAYOUT_OPTIONS: [&str; 4] = ["workers", "device", "learner-device", "engine-url"];
 
 pub(super) fn place_processes(cli: &mut Cli) -> anyhow::Result<()> {
-    if cli.ignored.has("host") {
+    if cli.typed.is_unused("host") {
         cli.run.hosts.clear();
     }
-    let typed_workers = cli.ignored.was_typed("workers").then_some(cli.run.workers);
+    let typed_workers = cli.typed.has("workers").then_some(cli.run.workers);
     let has_hosts = !cli.run.hosts.is_empty();
     let workers = typed_workers.unwrap_or(if has_hosts { 0 } else { 1 });
 
     match &mut cli.command {
         Some(Command::Train) if has_hosts => cli.run.workers = workers,
-        Some(Command::Resume { run }) if !LAYOUT_OPTIONS.iter().any(|option| cli.ignored.was_typed(option)) => {
+        Some(Command::Resume { run }) if !LAYOUT_OPTIONS.iter().any(|option| cli.typed.has(option)) => {
             layout::restore(run, &mut cli.run)?;
         }
         Some(Command::Label(options)) => {
@@ -59,7 +59,7 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
     if let Some(dir) = &run_dir {
         layout::inherit_auto(dir, &mut cli.run);
     }
-    if cli.ignored.has("device") {
+    if cli.typed.is_unused("device") {
         return Ok(());
     }
     check_device_names(&cli.run.device, matches!(cli.command, Some(Command::Plan(_))))?;
@@ -127,7 +127,7 @@ fn place_servers(options: &mut RunOptions, run_dir: Option<&Path>) -> anyhow::Re
 }
 
 /// The run that a command goes on with, or whose model it asks.
-fn find_named_run(cli: &Cli) -> Option<PathBuf> {
+pub(super) fn find_named_run(cli: &Cli) -> Option<PathBuf> {
     let dir = match &cli.command {
         None | Some(Command::Train) => cli.run.resume.clone(),
         Some(Command::Resume { run }) => Some(run.clone()),
@@ -141,7 +141,7 @@ fn find_named_run(cli: &Cli) -> Option<PathBuf> {
     dir.filter(|dir| dir.join(LEDGER).is_file())
 }
 
-/// Whether `--workers` is on the command line. Without a sub-command, the parser does not record that.
+/// Whether `--workers` is on the command line. A child process does not record its options.
 fn names_workers() -> bool {
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     !values_of("--workers", words).is_empty()

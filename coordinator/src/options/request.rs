@@ -44,6 +44,11 @@ impl RunOptions {
         self.request_with_scoring("teacher.scores")
     }
 
+    /// Whether the command line itself has any setting.
+    pub(crate) fn gives_settings(&self) -> bool {
+        self.config.is_some() || self.request().set != read_environment_settings()
+    }
+
     /// Like `request`, but `--choices` enables `scoring_key`.
     pub(crate) fn request_with_scoring(&self, scoring_key: &str) -> RunRequest {
         let schema_settings = self.schema_file.as_ref().map(|file| file.settings(!self.voter.is_empty(), true));

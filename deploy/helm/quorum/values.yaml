@@ -26,8 +26,8 @@ run:
 # The images keep their cache in /var/lib/quorum/.cache: on the run's volume, or for a worker in an emptyDir.
 env: []
 
-# StatefulSet: coordinator and learner stay up after the run, with their pages.
-# JobSet (jobset.sigs.k8s.io): they end with it.
+# StatefulSet: coordinator and learner stay up after the run, with their pages, also if the sentinel has stopped it.
+# JobSet (jobset.sigs.k8s.io, 0.6 or later): they end with it. A run that the sentinel stops fails the JobSet for good.
 controlPlane:
   kind: StatefulSet
   # Restarts of the whole JobSet.

@@ -233,6 +233,13 @@ metadata:
 spec:
   failurePolicy:
     maxRestarts: 3
+    rules:
+    - action: FailJobSet
+      name: stoppedBySentinel
+      onJobFailureReasons:
+      - PodFailurePolicy
+      targetReplicatedJobs:
+      - coordinator
   replicatedJobs:
   - name: coordinator
     replicas: 1
@@ -241,6 +248,14 @@ spec:
         backoffLimit: 3
         completions: 1
         parallelism: 1
+        podFailurePolicy:
+          rules:
+          - action: FailJob
+            onExitCodes:
+              containerName: coordinator
+              operator: In
+              values:
+              - 3
         template:
           metadata:
             annotations:
@@ -312,7 +327,7 @@ spec:
               - mountPath: /tmp
                 name: tmp
             enableServiceLinks: false
-            restartPolicy: OnFailure
+            restartPolicy: Never
             securityContext:
               fsGroup: 10001
               fsGroupChangePolicy: OnRootMismatch

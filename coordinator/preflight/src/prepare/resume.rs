@@ -1,17 +1,21 @@
 //! Checks that a resumed run has the same model, data and result-affecting settings.
 
-use crate::prepare::PrepareError;
 use crate::prepare::fit::{fit, fit_positions};
 use crate::prepare::general::DROPPED_REPLAY;
+use crate::prepare::inputs::open_inputs;
 use crate::prepare::label_limit::IMPLIED_LIMIT;
 use crate::prepare::model::Hashes;
-use crate::prepare::pixels::REQUESTED_PIXELS;
+use crate::prepare::pixels::{PixelRule, REQUESTED_PIXELS};
+use crate::prepare::{PrepareError, RunRequest, file_of};
 use quorum_core::config::{self, RunConfig};
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
+
+/// The ledger's key for the name of the preset that a run began with; empty if it had none.
+pub(super) const PRESET: &str = "preset";
 
 /// A run's initial settings and hashes, from its ledger.
 #[derive(Debug, Clone)]
@@ -25,6 +29,14 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// The same run, as it will be once its ledger has this configuration.
+    ///
+    /// # Errors
+    /// The configuration cannot be written as TOML.
+    pub fn with_config(self, config: &RunConfig) -> Result<Self, PrepareError> {
+        Ok(Self { config: config::to_toml(config)?, ..self })
+    }
+
     pub(super) fn has_meta(&self, key: &str) -> bool {
         self.meta.contains_key(key)
     }
@@ -106,6 +118,52 @@ pub fn behind(stored: &Stored) -> Result<Option<String>, PrepareError> {
 /// Rewrites the configuration file from the ledger's copy.
 pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
     Ok(replace(dir, CONFIG, &stored(dir)?.config)?)
+}
+
+/// Makes the checks of a resumed training run without writing anything, and returns the configuration to resume with.
+///
+/// # Errors
+/// The settings, the model or the data are not those of the run.
+pub fn check(stored: &Stored, request: &RunRequest, config: RunConfig) -> Result<RunConfig, PrepareError> {
+    refuse_unusable_settings(stored, request, &config)?;
+    let config = same_configuration(stored, config)?;
+    let opened = open_inputs(config.clone(), true, None, PixelRule::new(request.fits_images))?;
+    same_content(stored, &opened.hashes)?;
+    Ok(config)
+}
+
+/// Refuses settings that only the start of a run reads, if the request names other values than the run began with.
+/// The digest does not show them.
+pub(super) fn refuse_unusable_settings(
+    stored: &Stored,
+    request: &RunRequest,
+    now: &RunConfig,
+) -> Result<(), PrepareError> {
+    let then = config::from_toml(&stored.config, "the ledger")?;
+    // The same command may be repeated in a folder that has moved.
+    let has_moved = |source: &String| {
+        let file = Path::new(file_of(source));
+        file.is_absolute() && !file.exists()
+    };
+    let known_labels = &then.teacher.known_labels;
+    let preset = config::examine(request.config.as_deref(), &request.set).recipe.unwrap_or_default();
+    let differences = [
+        ("preset", stored.meta.get(PRESET).is_some_and(|then| then != preset)),
+        ("teacher.known_labels", now.teacher.known_labels != *known_labels && !known_labels.iter().any(has_moved)),
+        ("teacher.run", now.teacher.run != then.teacher.run && !has_moved(&then.teacher.run)),
+        ("data.rules", now.data.rules > then.data.rules),
+        ("vote.rules", now.vote.rules > then.vote.rules),
+        ("pool.rules", now.pool.rules > then.pool.rules),
+    ];
+    let is_given = |key: &str| request.set.iter().any(|setting| setting.split('=').next().map(str::trim) == Some(key));
+    match differences.into_iter().find(|(key, differs)| *differs && is_given(key)) {
+        Some((key, _)) => Err(PrepareError::Unfit(format!(
+            "run {} was started with another value of {key}, and keeps it. Resume it without this setting, or start a \
+             new run",
+            stored.path.display()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The configuration to resume with: as given, or fitted to the data as at the start.

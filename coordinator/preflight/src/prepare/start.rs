@@ -15,7 +15,7 @@ use quorum_labels::inputs::RunInputs;
 use quorum_labels::sample_only::SampleOnly;
 use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
 use quorum_store::record::{skipped, tensorboard};
-use quorum_store::rundir::{CONFIG, RunDir};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -79,10 +79,14 @@ pub async fn prepare_checked(
         None => None,
     };
     if let Some(stored) = &stored {
+        resume::refuse_unusable_settings(stored, request, &config)?;
         config = resume::same_configuration(stored, config)?;
     }
     let is_resumed = stored.is_some();
     let trains = sample_only.is_none();
+    if !is_resumed {
+        refuse_other_results(Path::new(&config.run.dir))?;
+    }
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let requested_pixels = config.data.max_pixels;
@@ -153,6 +157,27 @@ pub async fn prepare_checked(
     Ok(Prepared { material: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
 }
 
+/// Refuses the directory of a new run if the run would replace or delete what another program has left there.
+fn refuse_other_results(dir: &Path) -> Result<(), PrepareError> {
+    // A run writes none of these before its ledger.
+    const RESULTS: &str = "report.json metrics.jsonl timing.jsonl evaluations.jsonl eval-before.jsonl \
+                           eval-after.jsonl set-aside.jsonl trace.json checkpoints";
+    if dir.join(LEDGER).exists() || dir.join(CONFIG).exists() {
+        return Ok(());
+    }
+    let has_content = |path: &Path| match std::fs::read_dir(path) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(_) => path.metadata().is_ok_and(|file| file.len() > 0),
+    };
+    match RESULTS.split_whitespace().find(|name| has_content(&dir.join(name))) {
+        Some(name) => Err(PrepareError::Unfit(format!(
+            "{} holds no run, and a new one would overwrite its `{name}`; choose another directory with --out",
+            quorum_core::shell::path(dir)
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// The metadata of a new ledger: what identifies the run, and what an export of its model needs.
 fn make_metadata(
     run_id: &str,
@@ -161,6 +186,8 @@ fn make_metadata(
     hashes: Hashes,
 ) -> Result<Vec<Write>, PrepareError> {
     let mut writes = make_first_writes(run_id, inputs, hashes)?;
+    let preset = config::examine(request.config.as_deref(), &request.set).recipe.unwrap_or_default();
+    writes.push(Write::Meta { key: resume::PRESET, value: preset.to_owned() });
     writes.extend(user_files::record(request, inputs));
     writes.extend(row_texts::record(inputs));
     if let Some(value) = find_model_as_given(request, &inputs.config) {

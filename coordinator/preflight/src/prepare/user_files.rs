@@ -1,10 +1,12 @@
-//! The user's files of reward functions and prompts, which a run depends on without holding them.
+//! The user's files of reward functions and prompts, and what has changed in them since a run began.
 //! They are only hashed here, and never imported.
 
 use super::request::RunRequest;
 use quorum_core::config::{self, RunConfig};
 use quorum_core::reward::RewardFunction;
+use quorum_core::shell;
 use quorum_labels::inputs::RunInputs;
+use quorum_labels::reward_code::RewardCode;
 use quorum_store::ledger::{History, Write};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -41,7 +43,9 @@ fn hash_columns(inputs: &RunInputs) -> String {
 
 /// Refuses a reward function whose file is missing.
 pub(crate) fn check_reward_files(config: &RunConfig) -> Result<(), String> {
-    match RewardFunction::list(config).iter().find(|function| !Path::new(&function.file).is_file()) {
+    let code = RewardCode::from_config(config);
+    let is_missing = |file: &Path| !file.is_file() && !code.keeps(file);
+    match RewardFunction::list(config).iter().find(|function| is_missing(function.file.as_ref())) {
         Some(missing) => Err(format!("rollout.reward_functions (--reward): there is no file {}", missing.file)),
         None => Ok(()),
     }
@@ -68,16 +72,23 @@ pub(super) fn describe_changes(history: &History, inputs: &RunInputs) -> Vec<Str
     let config = &inputs.config;
     let stored: UserFiles = history.meta.get(KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let mut warnings = Vec::new();
-    for (function, hash) in RewardFunction::list(config).iter().zip(stored.reward_hashes) {
-        if hash_file(&function.file) != hash {
-            warnings.push(format!(
-                "warning: {} has changed since the run began; recorded groups keep their rewards, and new ones get the \
-                 new function's",
-                function.file
-            ));
+    let code = RewardCode::from_config(config);
+    let mut changed = code.list_changed();
+    for (function, hash) in RewardFunction::list(config).into_iter().zip(stored.reward_hashes) {
+        if hash_file(&function.file) != hash && !code.keeps(function.file.as_ref()) {
+            changed.push(function.file.into());
         }
     }
-    warnings.dedup();
+    changed.sort();
+    changed.dedup();
+    for file in changed {
+        let consequence = if code.keeps(&file) {
+            format!(", which keeps its original; to use the new version, remove {}", shell::path(code.folder()))
+        } else {
+            "; recorded groups keep their rewards, and new ones get the new function's".to_owned()
+        };
+        warnings.push(format!("warning: {} has changed since the run began{consequence}", file.display()));
+    }
     if !inputs.source_rows.is_empty() && hash_columns(inputs) != stored.columns_hash {
         warnings.push(
             "warning: the columns or image paths that the reward function gets have changed since the run began".into(),

@@ -1,6 +1,7 @@
 //! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until
-//! that is complete, so the same command resumes.
+//! that is complete, so the same command resumes. A command that differs only in `--to` uses it too.
 
+use crate::answers::files::digest_text;
 use crate::answers::generate::{RUN_SUBDIR, generate_answers};
 use crate::answers::rows::{self, Row};
 use crate::models::queried::QueriedModel;
@@ -8,16 +9,21 @@ use crate::options::RunOptions;
 use crate::runs::subrun::Subruns;
 use crate::runs::work_dir;
 use crate::show::print;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::logging;
-use quorum_core::TaskKind;
+use quorum_core::config::sources;
 use quorum_core::text::count;
+use quorum_core::{RunConfig, TaskKind};
 use quorum_data::schema::Schema;
 use quorum_output::documents::DocumentTable;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::LEDGER;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+
+/// The file in a work directory that has the digest of its request.
+const REQUEST: &str = "request";
 
 #[derive(Debug, Clone, Args)]
 pub struct AnswerOptions {
@@ -54,32 +60,71 @@ pub(crate) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
     let output = DocumentTable::new(&options.to, &queried.inputs(&config).data(folder), schema.clone())?;
     let config = run.fetch_inputs(config, false)?;
 
-    let work = options.to.with_added_extension("work");
-    let lock = work_dir::claim(&work, "answer", |_| false)?;
+    let (work, lock) = claim_work_dir(&options.to, &digest_request(run, options, &config))?;
     let with_votes = options.samples > 0;
     let write = |rows: &[Row]| match &schema {
-        Some(schema) => output.write(rows, rows::field_columns(schema, with_votes), None),
-        None => output.write(rows, rows::answer_columns(rows, with_votes), None),
+        Some(schema) => output.write(rows, rows::field_columns(schema, with_votes)),
+        None => output.write(rows, rows::answer_columns(rows, with_votes)),
     };
-    let rows = queried.prepare_weights(config, &work).and_then(|(_, config)| {
+    let written = queried.prepare_weights(config, &work).and_then(|(_, config)| {
         let subruns = Subruns::with_remote_workers(run);
         let rows = generate_answers(&subruns, &config, options.samples, &work)?;
-        write(&rows)?;
-        Ok(rows)
+        Ok((write(&rows)?, rows))
     });
-    let is_resumable = rows.is_err() && is_worth_resuming(&work.join(RUN_SUBDIR).join(LEDGER));
-    work_dir::release(lock, &work, is_resumable);
+    match &written {
+        Ok((shortened @ 1.., _)) => logging::notify(&format!(
+            "shortened {} to fit the workbook; {} keeps the whole texts, so the same command with a .csv or .jsonl \
+             file beside it samples nothing again",
+            count(*shortened, "cell"),
+            work.display()
+        )),
+        Ok(_) => work_dir::release(lock, &work, false),
+        Err(_) => work_dir::release(lock, &work, is_worth_resuming(&work.join(RUN_SUBDIR).join(LEDGER))),
+    }
+    let (_, rows) = written?;
 
     let advice = match schema {
         Some(_) => Some("no JSON object; `quorum label --voter MODEL` asks a model field by field"),
         None if run.short_answers => None,
         None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
     };
-    print_summary(&rows?, &options.to, advice)?;
+    print_summary(&rows, &options.to, advice)?;
     if let Some(places) = output.describe_lists() {
         print(&places);
     }
     Ok(())
+}
+
+/// Digests what decides the answers. An input that has been changed since has another time.
+fn digest_request(run: &RunOptions, options: &AnswerOptions, config: &RunConfig) -> String {
+    let mut inputs = Vec::from_iter(sources::split(&config.data.train).into_iter().map(PathBuf::from));
+    inputs.push(config.model.path.clone().into());
+    inputs.extend(options.run_dir.iter().chain(&run.model).map(|dir| dir.join("checkpoints")));
+    let times = Vec::from_iter(inputs.iter().map(|path| path.metadata().and_then(|file| file.modified()).ok()));
+    let settings = quorum_core::config::digest(config);
+    digest_text(&format!("{settings} {inputs:?} {times:?} {:?} {}", options.step, options.samples))
+}
+
+/// Locks the work directory of `to`, or else an unused one beside it that has answers to the same request.
+fn claim_work_dir(to: &Path, request: &str) -> anyhow::Result<(PathBuf, File)> {
+    let claim = |work: &Path| work_dir::claim(work, "answer", |_| false);
+    let own = to.with_added_extension("work");
+    if !own.exists() {
+        let beside = fs::read_dir(quorum_core::durable::parent(to)).into_iter().flatten().flatten();
+        for work in beside.map(|entry| entry.path()).filter(|path| path.extension() == Some("work".as_ref())) {
+            if fs::read_to_string(work.join(REQUEST)).is_ok_and(|stored| stored == request)
+                && let Ok(lock) = claim(&work)
+            {
+                return Ok((work, lock));
+            }
+        }
+    }
+    let lock = claim(&own)?;
+    // Answers that are there already belong to the request that began them.
+    if !own.join(RUN_SUBDIR).exists() {
+        fs::write(own.join(REQUEST), request).with_context(|| format!("cannot write to {}", own.display()))?;
+    }
+    Ok((own, lock))
 }
 
 /// A run that only checked its choices would stand in the way of a corrected list.

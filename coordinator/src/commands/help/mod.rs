@@ -1,5 +1,5 @@
 //! The shared options ([`RunOptions`]) parse before or after any sub-command.
-//! One table decides which of them a sub-command's help shows, and which get a warning.
+//! One table decides which of them a sub-command's help shows, and which it uses.
 
 mod bare_data;
 mod bare_overrides;
@@ -7,13 +7,13 @@ mod table;
 mod typos;
 
 pub use bare_data::BareData;
+pub(super) use table::Usage;
 
 use crate::options::RunOptions;
-use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser};
+use clap::{Arg, Args, Command, CommandFactory, Parser};
 use std::ffi::OsString;
 use std::path::Path;
-use table::{GROUPS, JOBS, Usage, is_common, split_names};
+use table::{GROUPS, JOBS, is_common, split_names};
 
 /// Ends the short top-level help.
 const MORE_HELP: &str = "\
@@ -95,9 +95,6 @@ impl ByJob for Command {
     }
 }
 
-/// Hidden flag of child processes. They get all of their parent's hardware options, so unused ones are no mistake.
-const INHERITED: &str = "inherited";
-
 /// The long names of the shared options with their headings, in the order of the help.
 fn list_names_and_headings() -> impl Iterator<Item = (&'static str, &'static str)> {
     GROUPS.into_iter().flat_map(|(heading, lists)| split_names(lists).map(move |name| (name, heading)))
@@ -113,7 +110,7 @@ pub(super) fn share_option(arg: Arg) -> Arg {
     arg
 }
 
-fn build_shared_options() -> Vec<(&'static str, Arg)> {
+pub(super) fn build_shared_options() -> Vec<(&'static str, Arg)> {
     let all = RunOptions::augment_args(Command::new(""));
     let mut shared = Vec::new();
     for (name, _) in list_names_and_headings() {
@@ -152,70 +149,4 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
     };
     let example = format!("Example:\n{}", format_example(usage.example));
     command.mut_args(hide_if_rare).after_help(example).mut_subcommands(|sub| organize(&path, sub))
-}
-
-/// The options on a command line that its sub-command does not use.
-#[derive(Debug, Default)]
-pub struct Ignored {
-    options: Vec<&'static str>,
-    warnings: Vec<String>,
-    /// All shared options on the command line, used or not.
-    typed: Vec<&'static str>,
-}
-
-impl Ignored {
-    /// One warning for each ignored option.
-    pub fn warnings(&self) -> &[String] {
-        &self.warnings
-    }
-
-    /// Whether this long option is among them.
-    pub fn has(&self, option: &str) -> bool {
-        self.options.contains(&option)
-    }
-
-    /// Whether this shared option is on the command line, as opposed to having its default.
-    pub(crate) fn was_typed(&self, option: &str) -> bool {
-        self.typed.contains(&option)
-    }
-}
-
-impl FromArgMatches for Ignored {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let subcommands = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
-        let path = subcommands.map(|(name, _)| name).collect::<Vec<_>>().join(" ");
-        let Some(usage) = Usage::find(&path) else { return Ok(Self::default()) };
-        if matches.get_flag(INHERITED) {
-            return Ok(Self::default());
-        }
-
-        let is_given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
-        let mut ignored = Self::default();
-        for (name, arg) in build_shared_options() {
-            if !is_given(&arg) {
-                continue;
-            }
-            ignored.typed.push(name);
-            if usage.ignores(name) {
-                ignored.options.push(name);
-                ignored.warnings.push(format!("--{name} has no effect on `quorum {path}`"));
-            }
-        }
-        Ok(ignored)
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-impl Args for Ignored {
-    fn augment_args(command: Command) -> Command {
-        command.arg(Arg::new(INHERITED).long(INHERITED).action(ArgAction::SetTrue).hide(true))
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
 }

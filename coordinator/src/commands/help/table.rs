@@ -98,7 +98,7 @@ pub struct Usage {
     path: &'static str,
     /// The options in its help.
     shown: &'static [&'static str],
-    /// Neither shown nor warned about: they rarely matter, or the command refuses them with an error of its own.
+    /// Those that it uses too but rarely needs, or that it refuses with an error of its own.
     unlisted: &'static [&'static str],
     /// What follows `quorum`.
     pub example: &'static str,
@@ -146,19 +146,19 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "resume",
         shown: &["set run-dir workers device", LEARNER, SERVERS, REMOTE, LIFETIME, MONITORING],
-        unlisted: &[INPUTS, VOTERS, SETTINGS, REWARD, "resume int8 schema locale"],
+        unlisted: &[INPUTS, VOTERS, SETTINGS, REWARD, "out resume int8 schema locale"],
         example: "resume runs/mine",
     },
     Usage {
         path: "data",
         shown: &[INPUTS, "schema locale", SETTINGS],
-        unlisted: &[],
+        unlisted: &[VOTERS],
         example: "data show --model my-model --data questions.jsonl",
     },
     Usage {
         path: "data show",
         shown: &[INPUTS, "schema locale", SETTINGS],
-        unlisted: &[],
+        unlisted: &[VOTERS],
         example: "data show --model my-model --data questions.jsonl --limit 3",
     },
     Usage {
@@ -170,13 +170,13 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "probe",
         shown: &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
-        unlisted: &[],
+        unlisted: &["choices pages split-pages"],
         example: "probe --model my-model --data questions.jsonl",
     },
     Usage {
         path: "ask",
         shown: &["model short-answers choices config set device int8", SERVERS],
-        unlisted: &[SETTINGS, "data question workers progress"],
+        unlisted: &[SETTINGS, "data question pages workers progress"],
         example: "ask --model my-model --image photo.jpg 'Which fruit is this?'",
     },
     Usage {
@@ -220,13 +220,13 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "compare",
         shown: &["data question schema locale pages split-pages set progress", SAMPLING, SERVERS],
-        unlisted: &["model config test short-answers"],
+        unlisted: &["model config recipe test short-answers"],
         example: "compare runs/mine --data held-out.jsonl",
     },
     Usage {
         path: "synthesize",
         shown: &["model data question short-answers progress", SETTINGS, SAMPLING, SERVERS],
-        unlisted: &[],
+        unlisted: &["pages split-pages"],
         example: "synthesize --model my-model --data questions.jsonl --to new.parquet",
     },
     Usage {
@@ -238,7 +238,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "table",
         shown: &["workers device learner-device", SERVERS],
-        unlisted: &[INPUTS, SETTINGS, "int8"],
+        unlisted: &["model data test question short-answers choices int8", SETTINGS],
         example: "table table.toml",
     },
     Usage { path: "ledger", shown: &["data"], unlisted: &[], example: "ledger runs/mine find" },
@@ -277,7 +277,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "extend",
         shown: &["set workers device", LEARNER, SERVERS, REMOTE, LIFETIME, MONITORING],
-        unlisted: &[INPUTS, SETTINGS, REWARD, "run-dir continue int8"],
+        unlisted: &[INPUTS, VOTERS, SETTINGS, REWARD, "out int8 schema locale"],
         example: "extend runs/mine --steps 400 --workers 1",
     },
     Usage { path: "samples", shown: &[], unlisted: &[], example: "samples tutorial" },
@@ -287,7 +287,7 @@ const COMMANDS: &[Usage] = &[
     Usage {
         path: "chaos",
         shown: &[INPUTS, SETTINGS, SAMPLING, LEARNER],
-        unlisted: &[VOTERS, REWARD, "schema locale out resume answers-only engine-url"],
+        unlisted: &[VOTERS, REWARD, "schema locale resume engine-url"],
         example: "chaos --workers 2 --set run.steps=20 --kills 10",
     },
     Usage { path: "certs", shown: &["host"], unlisted: &[], example: "certs certs --host coordinator.example" },

@@ -3,7 +3,7 @@
 use crate::runs::contents::load_dashboard_source;
 use crate::runs::runtime::start_single_threaded_runtime;
 use anyhow::Context;
-use quorum_output::{Inputs, Output};
+use quorum_output::{Inputs, Output, OutputKind};
 use quorum_server::web::{Source, report_page};
 use quorum_store::rundir::RunDir;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub(crate) fn run(run_dir: &Path, to: Option<&Path>, data: Option<&Path>) -> any
     RunDir::check(run_dir)?;
     let data_path = data.map(Path::to_string_lossy).unwrap_or_default();
     let inputs = Inputs::default().run(run_dir).data(&data_path);
-    let output = Output::new(&path, &inputs).context("the report (--to FILE)")?;
+    let output = Output::new(&path, &inputs, OutputKind::Report).context("the report (--to FILE)")?;
 
     let source: Arc<Source> = load_dashboard_source(run_dir, data)?;
     let runtime = start_single_threaded_runtime()?;

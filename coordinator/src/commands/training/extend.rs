@@ -1,4 +1,5 @@
-//! `quorum extend`: adds steps to a run in place, and resumes it if `--workers` is given.
+//! `quorum extend`: adds steps to a run in place, and resumes it if `--workers` is given. It takes the settings that
+//! `resume` takes, and checks them before it changes the run.
 
 use crate::options::RunOptions;
 use crate::runs::runtime::start_single_threaded_runtime;
@@ -8,7 +9,7 @@ use quorum_cluster::logging;
 use quorum_core::config::{self, RunConfig, Schedule};
 use quorum_core::shell;
 use quorum_core::text::count;
-use quorum_preflight::prepare::resume;
+use quorum_preflight::prepare::{RunRequest, configuration, resume};
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{CONFIG, REPORT, RunDir};
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ pub struct ExtendOptions {
 pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<ExitCode> {
     let dir = &options.run_dir;
     let runtime = start_single_threaded_runtime()?;
-    let longer = runtime.block_on(extend_run(dir, options.steps))?;
+    let longer = runtime.block_on(extend_run(&run, dir, options.steps))?;
     drop(runtime);
     logging::notify(&describe_extension(dir, &longer));
 
@@ -39,13 +40,13 @@ pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<Ex
             logging::notify(&format!("resume with: quorum resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
         }
-        workers => super::train::run(RunOptions { resume: Some(dir.clone()), workers, ..run }),
+        workers => super::train::run(RunOptions { resume: Some(dir.clone()), go_on: false, workers, ..run }),
     }
 }
 
 /// Writes the extended configuration to the ledger, which is authoritative, then to its file.
 /// If interrupted in between, the same command finishes it.
-async fn extend_run(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
+async fn extend_run(run: &RunOptions, dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
     let meta = Ledger::inspect(&run_dir.ledger())?.meta;
@@ -66,6 +67,9 @@ async fn extend_run(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     let longer = if is_ledger_extended { ledger_config.clone() } else { extend_config(&ledger_config, steps, dir)? };
     file_config.run.steps = longer.run.steps;
     file_config.run.extended_from = longer.run.extended_from.clone();
+    if run.gives_settings() {
+        file_config = apply_settings(run, dir, &longer).context("no step was added")?;
+    }
     let new_text = config::to_toml(&file_config)?;
     config::from_toml(&new_text, "the longer run")?;
 
@@ -86,6 +90,20 @@ async fn extend_run(dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
     rename_final_evaluation(dir, previous_steps)?;
     run_dir.remove(REPORT);
     Ok(longer)
+}
+
+/// The configuration of the `longer` run with the settings of the command line, if it can be resumed with them.
+fn apply_settings(run: &RunOptions, dir: &Path, longer: &RunConfig) -> anyhow::Result<RunConfig> {
+    let mut request = RunRequest { resume: Some(dir.to_owned()), ..run.request() };
+    let length =
+        [format!("run.steps={}", longer.run.steps), format!("run.extended_from={:?}", longer.run.extended_from)];
+    request.set.splice(..0, length);
+    if let Some(choices) = &run.choices {
+        choices.reuse_stored_choices(dir, &mut request);
+    }
+    let config = run.fetch_inputs(configuration(&request)?, true)?;
+    let stored = resume::stored(dir)?.with_config(longer)?;
+    Ok(resume::check(&stored, &request, config)?)
 }
 
 /// Fails if the run has voters, and they have not answered all `rows` of the training data.

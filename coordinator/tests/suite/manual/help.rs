@@ -1,4 +1,4 @@
-//! Help, warnings, and the position of shared options.
+//! Help, and the position of shared options.
 
 use super::{Cli, commands, example, parse, parse_with};
 use clap::CommandFactory;
@@ -8,7 +8,7 @@ fn every_help_wraps_and_ends_with_an_example_that_parses() {
     for (name, command) in commands() {
         let example = example(&command);
         assert!(example.contains(&format!(" {command} ")), "{name}: {example}");
-        assert!(parse(&example).unwrap().ignored.warnings().is_empty(), "{example}");
+        assert!(parse(&example).unwrap().check_ignored().unwrap().is_empty(), "{example}");
         let help = command.term_width(80).render_long_help().to_string();
         assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
         assert!(
@@ -31,7 +31,7 @@ fn the_top_help_has_every_command_and_the_main_path_on_the_first_screen() {
     assert!(line_of("label") > line_of("eval"), "{help}");
     assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
     let example = Vec::from_iter(help.lines().skip(path[4]).take_while(|line| !line.is_empty())).concat();
-    assert!(parse(&example.replace('\\', "")).unwrap().ignored.warnings().is_empty(), "{example}");
+    assert!(parse(&example.replace('\\', "")).unwrap().check_ignored().unwrap().is_empty(), "{example}");
 }
 
 #[test]
@@ -83,16 +83,6 @@ fn only_train_and_resume_start_a_worker_by_default() {
     ] {
         let run = parse(&format!("quorum {line}")).unwrap().run;
         assert_eq!((run.workers, run.run_dir), (workers, None), "{line}");
-    }
-}
-
-#[test]
-fn an_option_without_effect_gets_a_warning() {
-    let warnings = |line: &str| parse(&format!("quorum {line}")).unwrap().ignored.warnings().to_vec();
-    assert_eq!(warnings("export RUN --to DIR --recipe ttrl"), ["--recipe has no effect on `quorum export`"]);
-    assert_eq!(warnings("ledger RUN --set a=1 find"), ["--set has no effect on `quorum ledger find`"]);
-    for line in ["--trace", "view RUN --data D", "ledger RUN find --question Q", "--inherited --workers 2 rewind RUN"] {
-        assert!(warnings(line).is_empty(), "{line}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The command line's help and the Markdown pages, checked against the real parser.
 
 mod help;
+mod ignored;
 mod pages;
 mod reference;
 

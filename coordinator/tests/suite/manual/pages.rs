@@ -95,7 +95,10 @@ fn fault(line: &str, inline: bool) -> Option<String> {
             line.replace(" config=", " --config=").replace(" data.", " --set data.").replace(" worker.", " --set w.");
     }
     let fault = match parse(&line) {
-        Ok(cli) => cli.ignored.warnings().first()?.clone(),
+        Ok(cli) => match cli.check_ignored() {
+            Ok(warnings) => warnings.first()?.clone(),
+            Err(refusal) => refusal.to_string(),
+        },
         Err(error) => match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => return None,
             ErrorKind::MissingRequiredArgument

@@ -46,6 +46,12 @@ spec:
     targetReplicatedJobs: [coordinator]
   failurePolicy:
     maxRestarts: {{ .Values.controlPlane.maxRestarts }}
+    rules:
+      # This also ends the learner's pods.
+      - name: stoppedBySentinel
+        action: FailJobSet
+        targetReplicatedJobs: [coordinator]
+        onJobFailureReasons: [PodFailurePolicy]
   replicatedJobs:
     - name: coordinator
       replicas: 1
@@ -55,9 +61,14 @@ spec:
           completions: 1
           # A restarted coordinator goes on with the run; the others join again.
           backoffLimit: {{ .Values.controlPlane.maxRestarts }}
+          # Status 3 is final: the sentinel has stopped the run. This policy needs restartPolicy Never.
+          podFailurePolicy:
+            rules:
+              - action: FailJob
+                onExitCodes: { containerName: coordinator, operator: In, values: [3] }
           template:
             {{- $pod := include "quorum.coordinatorPod" . | fromYaml }}
-            {{- $_ := set $pod.spec "restartPolicy" "OnFailure" }}
+            {{- $_ := set $pod.spec "restartPolicy" "Never" }}
             {{- toYaml $pod | nindent 12 }}
     - name: learner
       replicas: 1

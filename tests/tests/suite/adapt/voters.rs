@@ -267,11 +267,7 @@ fn mistakes_are_named_before_anything_runs() {
     project.refuses("label --data rows.jsonl --voter clip --to out.csv", "give --choices FILE");
     project.refuses(&format!("{TRAIN} --voter missing.csv --set run.dir=run"), "no such file or directory");
     assert!(!project.at("run").exists());
-    assert!(
-        project
-            .output_of(&format!("answer --model model {DATA} --voter clip --to out.csv"))
-            .contains("--voter has no effect")
-    );
+    project.refuses(&format!("answer --model model {DATA} --voter clip --to out.csv"), "does not use --voter");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `ask`, `answer` and the other sample-only commands, run from a directory that has no learner executable.
 
 mod results;
+mod workbook;
 
 use quorum_tests::{Cluster, executable, executables, repository};
 use serde_json::{Value, json};
@@ -105,8 +106,10 @@ fn every_input_row_has_an_output_row_in_each_format() {
         twice,
     ];
     fs::write(work.at("in.jsonl"), rows.join("\n")).unwrap();
+    // The configuration's limit on held-out questions does not apply.
+    fs::write(work.at("small.toml"), work.read("small.toml").replace("questions = 6", "questions = 1")).unwrap();
     for format in ["jsonl", "csv", "parquet"] {
-        work.run(&format!("answer {SMALL} --set eval.questions=1 --data in.jsonl --samples 3 --to out.{format}"), 0);
+        work.run(&format!("answer {SMALL} --data in.jsonl --samples 3 --to out.{format}"), 0);
     }
     let ids = json!(["z", "broken", null, "gone", "long", "z"]);
     assert_eq!(work.column("out.jsonl", "id"), ids);

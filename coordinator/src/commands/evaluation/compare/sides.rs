@@ -85,10 +85,11 @@ impl Sides {
         );
 
         let step = candidate.checkpoint().map(|weights| weights.step);
-        let mut run = RunOptions { choices: None, ..run.clone() };
-        if step.is_none() && run.data.is_some() {
+        let mut run = run.clone();
+        if let Some(data) = run.data.take_if(|_| step.is_none()) {
+            let is_training_data = std::path::absolute(data)? == Path::new(&trained.data.train);
+            ensure!(is_training_data, "pseudo-labels are compared on the data that the run trained on; remove --data");
             notify("note: --data is not read, because pseudo-labels are compared on the training data");
-            run.data = None;
         }
         let queried = QueriedModel::new(&run, Some(run_dir), step)?;
         let config = make_config(&run, &queried, &trained, &candidate)?;

@@ -19,7 +19,7 @@ use quorum_core::RunConfig;
 use quorum_core::config::DataSection;
 use quorum_data::Record;
 use quorum_labels::sample_only::SampleOnly;
-use quorum_output::Output;
+use quorum_output::{Output, OutputKind};
 use quorum_preflight::prepare::test_data;
 use quorum_store::ledger::{Ledger, recover};
 use quorum_store::rundir::LEDGER;
@@ -71,7 +71,12 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
 
     // Validate everything before sampling.
     let inputs = queried.inputs(&config).data(&train).files(&options.against);
-    let output = options.to.as_deref().map(|path| Output::new(path, &inputs)).transpose().context("--to")?;
+    let output = options
+        .to
+        .as_deref()
+        .map(|path| Output::new(path, &inputs, OutputKind::Evaluation))
+        .transpose()
+        .context("--to")?;
     let test = test_data(&config)?;
     let digests: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest_question(r))).collect();
     let scorer = Scorer::new(&options.metric, test.records(), config.vote.notation)?;

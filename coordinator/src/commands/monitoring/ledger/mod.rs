@@ -14,7 +14,7 @@ use crate::options::RunOptions;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use find::FindOptions;
-use quorum_output::{Inputs, Output, print};
+use quorum_output::{Inputs, Output, OutputKind, print};
 use recorded_run::RecordedRun;
 use rescore::RescoreOptions;
 use std::path::PathBuf;
@@ -68,7 +68,7 @@ pub(crate) fn run(run: &RunOptions, options: &LedgerOptions) -> anyhow::Result<(
         LedgerCommand::Export { parquet } => {
             let moved = run.data.clone().unwrap_or_default();
             let inputs = Inputs::default().run(&options.run_dir).data(&moved.to_string_lossy());
-            let output = Output::new(parquet, &inputs).context("--parquet")?;
+            let output = Output::new(parquet, &inputs, OutputKind::Responses).context("--parquet")?;
             let recorded = open(None)?;
             let written = output.write_with(|draft| export::write_responses(&recorded, draft))?;
             output.announce(&format!("{}: {written}", parquet.display()))

@@ -21,6 +21,7 @@ mod questions;
 mod sampled;
 mod synthesis;
 
+pub use ask::Mode;
 pub use synthesis::SynthesizeOptions;
 
 use crate::answers::synthesis::Summary;
@@ -28,11 +29,10 @@ use crate::options::RunOptions;
 use crate::runs::work_dir;
 use crate::show::print;
 use anyhow::{Context, ensure};
-use ask::Mode;
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::writer::write_parquet;
-use quorum_output::{Inputs, Output};
+use quorum_output::{Inputs, Output, OutputKind};
 use quorum_preflight::prepare::unusual::describe_data;
 use quorum_preflight::prepare::{RunRequest, configuration, training_data};
 use sampled::PromptSampler;
@@ -118,8 +118,8 @@ impl SynthesisOutputs {
     fn new(to: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
         Ok(Self {
             data: Output::fresh(to, inputs).context("--to")?,
-            sources: Output::new(&to.with_extension("sources.jsonl"), inputs)?,
-            summary: Output::new(&Summary::beside(to), inputs)?,
+            sources: Output::new(&to.with_extension("sources.jsonl"), inputs, OutputKind::SynthesisSources)?,
+            summary: Output::new(&Summary::beside(to), inputs, OutputKind::SynthesisSummary)?,
         })
     }
 

@@ -20,7 +20,7 @@ use inputs::InputDigests;
 use plan::Cell;
 use quorum_core::parallel::parallel;
 use quorum_core::text::count;
-use quorum_output::{Inputs, Output};
+use quorum_output::{Inputs, Output, OutputKind};
 use runner::CellRunner;
 use spec::{Data, TableSpec};
 use std::path::{Path, PathBuf};
@@ -186,9 +186,9 @@ struct TableOutputs {
 
 impl TableOutputs {
     fn new(dir: &Path, inputs: &Inputs) -> anyhow::Result<Self> {
-        let markdown = Output::new(&dir.join("table.md"), inputs)?;
-        let csv = Output::new(&dir.join("table.csv"), inputs)?;
-        let svg = Output::new(&dir.join("table.svg"), inputs)?;
+        let markdown = Output::new(&dir.join("table.md"), inputs, OutputKind::TableText)?;
+        let csv = Output::new(&dir.join("table.csv"), inputs, OutputKind::TableFigures)?;
+        let svg = Output::new(&dir.join("table.svg"), inputs, OutputKind::TableChart)?;
         Ok(Self { markdown, csv, svg })
     }
 }

@@ -14,7 +14,6 @@ use crate::runs::json::read_json;
 use crate::runs::subrun::{Subruns, run_quietly};
 use anyhow::{Context, ensure};
 use quorum_core::config;
-use quorum_output::Output;
 use quorum_store::rundir::{CONFIG, REPORT};
 use std::path::{Path, PathBuf};
 
@@ -136,7 +135,8 @@ impl CellRunner<'_> {
                 first_change.map_or_else(String::new, |(a, b)| format!(" ({a}, now {b})")),
             );
         } else if !self.only_read {
-            Output::new(&arguments_file, &Default::default())?.write(text)?;
+            quorum_core::durable::write(&arguments_file, text.as_bytes())
+                .with_context(|| format!("cannot write {}", arguments_file.display()))?;
         }
         Ok(())
     }
