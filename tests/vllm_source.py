@@ -103,7 +103,14 @@ def expectations(source):
     # Quorum only looks for this one in a command.
     ours = set(re.findall(r"--[a-z][a-z-]+", EVERYTHING)) - OUR_FLAGS - {"--device-memory-utilization"}
     yield "flags", ours, flags
-    yield "variables", set(re.findall(r"VLLM_\w+", EVERYTHING)), set(re.findall(r'"(VLLM_\w+)"', *source.within("envs.py")))
+    variables = set(re.findall(r"VLLM_\w+", EVERYTHING))
+    if direct := source.within("model_executor/model_loader/reload/direct.py"):
+        refusal = between(OURS["vllm"], 'INCOMPLETE_UPDATE: &str = "', '"')
+        yield "reloading", {'"layerwise"', refusal}, re.findall(f'"layerwise"|{re.escape(refusal)}', *direct)
+    else:
+        # Older releases always reload layer by layer, and only warn of a variable that they do not know.
+        variables.remove("VLLM_RELOAD_MODE")
+    yield "variables", variables, set(re.findall(r'"(VLLM_\w+)"', *source.within("envs.py")))
     config = "\n".join(source.within("config/"))
     yield "values", {'"processed_logprobs"', "enable_sleep_mode"}, set(re.findall(r'"\w+"|\w+', config))
 

@@ -3,10 +3,13 @@
 use crate::listen::Guest;
 use crate::member::ClientError;
 use crate::secret::SecretRole;
+use crate::tls::MEMBER_NAME;
 use crate::watched::{lines, watch};
+use bytes::Bytes;
 use std::collections::HashSet;
 use std::path::Path;
-use tokio::sync::watch::Receiver;
+use std::sync::LazyLock;
+use tokio::sync::watch::{Receiver, Sender};
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -49,7 +52,7 @@ impl Roles {
 /// The holder of a client certificate.
 #[derive(Debug, Clone, Copy)]
 pub struct Holder {
-    /// All roles if client certificates are not required, or if this certificate names no role.
+    /// All roles if client certificates are not required, or if this one names [`MEMBER_NAME`] and no role.
     pub roles: Roles,
     /// Hash of the public key, not of the certificate, whose holder could turn its ECDSA signature into another valid
     /// one. For a secret, it stands for the role.
@@ -63,32 +66,60 @@ impl Holder {
             return Self { roles: role.roles(), key: Some(blake3::hash(role.name().as_bytes())) };
         }
         let chain = call.get::<TlsConnectInfo<Guest>>().and_then(TlsConnectInfo::peer_certs);
-        match chain.as_deref().and_then(|chain| chain.first()) {
-            Some(certificate) => Self::named_in(certificate).unwrap_or(Self { roles: Roles::VIEWER, key: None }),
-            None => Self { roles: Roles::ALL, key: None },
-        }
+        let holder = chain.and_then(|chain| Self::from_chain(&chain));
+        holder.unwrap_or(Self { roles: Roles::ALL, key: None })
+    }
+
+    /// The holder of a chain that TLS has verified; `None` if the caller presented no certificate.
+    pub fn from_chain(chain: &[CertificateDer]) -> Option<Self> {
+        Some(Self::named_in(chain.first()?).unwrap_or(Self { roles: Roles::VIEWER, key: None }))
     }
 
     fn named_in(certificate: &CertificateDer) -> Option<Self> {
         let parsed = ParsedCertificate::try_from(certificate).ok()?;
         let has = |name| ServerName::try_from(name).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
         let named = Roles { worker: has(WORKER_NAME), learner: has(LEARNER_NAME) };
-        let roles = if named.take_part() || has(VIEWER_NAME) { named } else { Roles::ALL };
+        // A CA may have signed certificates for other purposes, whose holders must not become the learner.
+        let is_member = has(MEMBER_NAME) && !named.take_part() && !has(VIEWER_NAME);
+        let roles = if is_member { Roles::ALL } else { named };
         Some(Self { roles, key: Some(blake3::hash(&parsed.subject_public_key_info())) })
     }
 }
 
-/// Revoked keys: those of the certificates in a watched file, which may be appended to at any time.
+/// Revoked keys. Their number may grow at any time.
 #[derive(Clone)]
 pub struct Revoked(Receiver<HashSet<blake3::Hash>>);
 
+/// The keys that this member's coordinator has revoked.
+static ANNOUNCED: LazyLock<Sender<HashSet<blake3::Hash>>> = LazyLock::new(Sender::default);
+
 impl Revoked {
-    /// Reads `cluster.tls_revoked`; the file may be empty.
+    /// Reads and watches `cluster.tls_revoked`; the file may be empty.
     ///
     /// # Errors
     /// The file cannot be read, or contains something other than certificates.
     pub fn read(path: &Path) -> Result<Self, ClientError> {
         watch("cluster.tls_revoked", path, revoke).map(Self)
+    }
+
+    /// The list of a member, which has no file and hears of the keys from its coordinator.
+    pub fn from_coordinator() -> Self {
+        Self(ANNOUNCED.subscribe())
+    }
+
+    /// Adds keys that the coordinator has sent to that list.
+    pub fn learn(keys: &[Bytes]) {
+        let keys = keys.iter().filter_map(|key| blake3::Hash::from_slice(key).ok());
+        ANNOUNCED.send_modify(|known| known.extend(keys));
+    }
+
+    /// The keys, as the coordinator sends them.
+    pub fn list_keys(&self) -> Vec<Bytes> {
+        self.0.borrow().iter().map(|key| Bytes::copy_from_slice(key.as_bytes())).collect()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
     }
 
     /// Whether the holder's key is revoked.

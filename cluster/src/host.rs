@@ -17,9 +17,9 @@ pub fn is_local(host: &str) -> bool {
 pub fn refusal(host: &str) -> String {
     let host: String = host.chars().take(100).collect();
     format!(
-        "this server has no token, so it accepts only localhost and IP addresses, not {host:?} (another site could \
+        "without a token or secret, this server accepts only localhost and IP addresses, not {host:?} (another site could \
          read it through your browser). Open http://localhost:PORT/ (from elsewhere after ssh -L PORT:localhost:PORT); \
-         a proxy in front must send `Host: localhost`; or listen beyond loopback with TLS and a token \
+         a proxy in front must send the viewer's secret; or listen beyond loopback with TLS and a token \
          (docs/clusters/security.md)\n"
     )
 }

@@ -20,6 +20,7 @@ pub mod os;
 pub mod outlet;
 #[doc(hidden)]
 pub mod own_name;
+pub mod private;
 pub mod process;
 #[doc(hidden)]
 pub mod secret;

@@ -1,5 +1,6 @@
 //! The secret of a join line. It names a role, pins the coordinator's CA, and proves the role to the coordinator:
-//! `quorum_ROLE_<SHA-256 of the CA's certificate>_<random>`.
+//! `quorum_ROLE_<SHA-256 of the CA's certificate>_<random>`. A run without `--host` has no CA of its own, and its
+//! secrets have the word `local` in that place. Members send such a secret only to loopback.
 
 use crate::certificate::Roles;
 use crate::member::ClientError;
@@ -15,6 +16,7 @@ pub const SECRET_FILE_VARIABLE: &str = "QUORUM_SECRET_FILE";
 /// Hex digits in the random part, which makes 128 bits.
 pub const RANDOM_DIGITS: usize = 32;
 const PREFIX: &str = "quorum";
+const NO_CA: &str = "local";
 const MALFORMED: &str = "is not a whole secret; copy it again from the join line that the coordinator prints";
 
 /// Whom a secret is for.
@@ -44,8 +46,8 @@ impl SecretRole {
 pub struct Secret(String);
 
 impl Secret {
-    pub fn new(role: SecretRole, ca_sha256: &str, random: &str) -> Self {
-        Self(format!("{PREFIX}_{}_{ca_sha256}_{random}", role.name()))
+    pub fn new(role: SecretRole, ca_sha256: Option<&str>, random: &str) -> Self {
+        Self(format!("{PREFIX}_{}_{}_{random}", role.name(), ca_sha256.unwrap_or(NO_CA)))
     }
 
     /// Reads the first line of a file that is not a comment.
@@ -66,19 +68,19 @@ impl Secret {
         &self.0
     }
 
-    /// The digest of the only CA that this secret's holder trusts.
+    /// The digest of the only CA that this secret's holder trusts; `None` for a local secret.
     ///
     /// # Errors
     /// The text does not have the form of a secret.
-    pub fn ca_sha256(&self) -> Result<&str, ClientError> {
+    pub fn ca_sha256(&self) -> Result<Option<&str>, ClientError> {
         let parts: Vec<&str> = self.0.split('_').collect();
         if let [PREFIX, role, ca_sha256, random] = parts[..]
             && SecretRole::ALL.iter().any(|known| known.name() == role)
-            && is_sha256(ca_sha256)
+            && (is_sha256(ca_sha256) || ca_sha256 == NO_CA)
             && random.len() == RANDOM_DIGITS
             && random.bytes().all(|byte| byte.is_ascii_hexdigit())
         {
-            return Ok(ca_sha256);
+            return Ok(Some(ca_sha256).filter(|digest| *digest != NO_CA));
         }
         Err(ClientError::Secret(format!("{SECRET_VARIABLE} (--secret) {MALFORMED}")))
     }
@@ -107,9 +109,10 @@ mod tests {
     fn a_secret_pins_its_ca_and_no_error_repeats_it() {
         let pin = "ab".repeat(32);
         let random = "c".repeat(RANDOM_DIGITS);
-        let secret = Secret::new(SecretRole::Learner, &pin, &random);
+        let secret = Secret::new(SecretRole::Learner, Some(&pin), &random);
         assert_eq!(secret.expose(), format!("quorum_learner_{pin}_{random}"));
-        assert_eq!(secret.ca_sha256().unwrap(), pin);
+        assert_eq!(secret.ca_sha256().unwrap(), Some(pin.as_str()));
+        assert_eq!(Secret::new(SecretRole::Viewer, None, &random).ca_sha256().unwrap(), None);
         assert!(!format!("{secret:?}").contains(&random));
 
         let whole = secret.expose();
@@ -121,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_file_may_have_comments_and_windows_line_ends() {
-        let secret = Secret::new(SecretRole::Worker, &"0".repeat(64), &"1".repeat(RANDOM_DIGITS));
+        let secret = Secret::new(SecretRole::Worker, Some(&"0".repeat(64)), &"1".repeat(RANDOM_DIGITS));
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("# gpu-7\r\n{}\r\n", secret.expose())).unwrap();
         assert_eq!(Secret::read(file.path()).unwrap(), secret);

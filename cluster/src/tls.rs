@@ -1,15 +1,18 @@
 //! Server-side TLS: a configuration from PEM files, and a listener whose handshakes cannot block each other.
 
+use crate::certificate::Holder;
 use crate::listen::{Connection, Listener};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::server::TlsStream;
 
 /// Finished handshakes that wait to be served.
@@ -47,19 +50,41 @@ pub struct PemError {
     pub reason: String,
 }
 
-/// A server configuration from a certificate chain and its key, without client certificates.
+impl PemError {
+    fn new(path: &Path, reason: impl ToString) -> Self {
+        Self { path: path.into(), reason: reason.to_string() }
+    }
+}
+
+/// A server configuration from a certificate chain and its key. With `client_ca`, callers are asked for a certificate
+/// of that CA. They may come without one, as browsers and probes do.
 ///
 /// # Errors
 /// A file cannot be read or has no certificate or key, or the two do not match. The error names the file.
-pub fn server_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, PemError> {
-    let named = |path: &Path, e: &dyn std::fmt::Display| PemError { path: path.into(), reason: e.to_string() };
-    let chain: Vec<CertificateDer> =
-        CertificateDer::pem_file_iter(cert).and_then(Iterator::collect).map_err(|e| named(cert, &e))?;
-    if chain.is_empty() {
-        return Err(named(cert, &"there is no certificate in it"));
+pub fn server_config(cert: &Path, key: &Path, client_ca: Option<&Path>) -> Result<Arc<ServerConfig>, PemError> {
+    let chain = read_certificates(cert)?;
+    let secret = PrivateKeyDer::from_pem_file(key).map_err(|e| PemError::new(key, e))?;
+    let clients = match client_ca {
+        Some(path) => make_optional_verifier(path)?,
+        None => WebPkiClientVerifier::no_client_auth(),
+    };
+    build_server_config(chain, secret, clients).map_err(|e| PemError::new(cert, format!("{e} with {}", key.display())))
+}
+
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    let certificates: Vec<CertificateDer> =
+        CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|e| PemError::new(path, e))?;
+    if certificates.is_empty() {
+        return Err(PemError::new(path, "there is no certificate in it"));
     }
-    let secret = PrivateKeyDer::from_pem_file(key).map_err(|e| named(key, &e))?;
-    build_server_config(chain, secret).map_err(|e| named(cert, &format!("{e} with {}", key.display())))
+    Ok(certificates)
+}
+
+fn make_optional_verifier(client_ca: &Path) -> Result<Arc<dyn ClientCertVerifier>, PemError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(read_certificates(client_ca)?);
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(provider()));
+    builder.allow_unauthenticated().build().map_err(|e| PemError::new(client_ca, e))
 }
 
 /// As [`server_config`], from PEM texts.
@@ -70,15 +95,22 @@ pub fn server_config(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, PemEr
 pub fn server_config_from_pem(chain: &str, key: &str) -> Result<Arc<ServerConfig>, String> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| e.to_string())?;
-    build_server_config(chain.map_err(|e| e.to_string())?, key).map_err(|e| e.to_string())
+    build_server_config(chain.map_err(|e| e.to_string())?, key, WebPkiClientVerifier::no_client_auth())
+        .map_err(|e| e.to_string())
 }
 
 fn build_server_config(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
+    clients: Arc<dyn ClientCertVerifier>,
 ) -> Result<Arc<ServerConfig>, tokio_rustls::rustls::Error> {
     let builder = ServerConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions()?;
-    Ok(Arc::new(builder.with_no_client_auth().with_single_cert(chain, key)?))
+    Ok(Arc::new(builder.with_client_cert_verifier(clients).with_single_cert(chain, key)?))
+}
+
+/// The holder of the certificate that the caller presented, if it did.
+pub fn identify_caller(stream: &TlsStream<Connection>) -> Option<Holder> {
+    Holder::from_chain(stream.get_ref().1.peer_certificates()?)
 }
 
 /// A listener that yields connections after their TLS handshake. Stops when dropped.

@@ -35,7 +35,7 @@ impl Token {
     }
 
     /// The `authorization` header to send.
-    pub(crate) fn header(&self) -> Option<AsciiMetadataValue> {
+    pub fn header(&self) -> Option<AsciiMetadataValue> {
         let mut header = self.0.borrow().first().cloned()?;
         // This keeps it out of the HTTP/2 library's debug log.
         header.set_sensitive(true);

@@ -74,7 +74,7 @@ fn hash_file(path: &Path) -> io::Result<String> {
 
 /// A file gets its name only once it is verified, so one that has its name is whole.
 fn fetch_missing_files(connection: &Connection, files: &[&SideFile], dir: &Path) -> Result<(), FetchFailure> {
-    fs::create_dir_all(dir)?;
+    quorum_cluster::private::create_dir(dir)?;
     let _lock = lock_directory(connection, dir)?;
     let missing: Vec<&SideFile> = files.iter().copied().filter(|file| !dir.join(&file.name).is_file()).collect();
     if !missing.is_empty() {

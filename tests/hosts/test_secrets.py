@@ -37,7 +37,7 @@ def test_no_secret_reaches_a_pipe_a_run_a_report_or_an_export(cluster, output_fl
         assert leaks == []
 
 
-def test_the_join_file_is_private_and_serves_the_next_run(cluster):
+def test_the_join_file_is_private_and_the_next_run_has_other_secrets(cluster):
     cluster.train(f"{jobs.NATIVE} --progress json")
     start_line = cluster.coordinator.expect(r'\{"event":"start".*\n')
     join_file = cluster.host.locate(json.loads(start_line[0])["join_file"])
@@ -47,7 +47,4 @@ def test_the_join_file_is_private_and_serves_the_next_run(cluster):
     first_lines = cluster.lines
     cluster.coordinator.kill()
     cluster.start(f"quorum train {jobs.NATIVE} --host {NAME} --out {RUN}-2")
-    assert cluster.lines.learner == first_lines.learner
-    assert cluster.lines.worker == first_lines.worker
-    assert cluster.lines.dashboard == first_lines.dashboard
-    assert cluster.lines.prometheus == first_lines.prometheus
+    assert set(list_private_parts(cluster.lines)).isdisjoint(list_private_parts(first_lines))

@@ -1,5 +1,5 @@
 //! The listener behind all of Quorum's gRPC and HTTP servers.
-//! It caps connections by the descriptor limit and closes idle ones.
+//! It caps connections by the descriptor limit and closes idle ones. On loopback, it finds out whose account calls.
 
 mod connection;
 mod files;
@@ -11,9 +11,11 @@ mod tests;
 pub use crate::deprecated::listen::*;
 pub use connection::{Connection, Incoming, welcome};
 pub use files::raise_file_limit;
-pub use permits::Guest;
+pub use http::Caller;
+pub use permits::{Guest, Origin};
 
-use crate::network::Socket;
+use crate::network::{Socket, blocking};
+use crate::os::is_own_socket;
 use connection::Timeouts;
 use permits::Permits;
 use std::io;
@@ -64,7 +66,7 @@ impl Listener {
     pub async fn accept(&mut self) -> (Connection, SocketAddr) {
         loop {
             match self.socket.accept().await {
-                Ok((stream, peer)) => match self.permits.take(peer).await {
+                Ok((stream, peer)) => match self.permits.take(peer, self.find_origin(peer).await).await {
                     Some(permit) => return (Connection::new(stream, permit, self.timeouts), peer),
                     None => self.complain(&format!("{peer} is turned away: every connection is taken")),
                 },
@@ -75,6 +77,18 @@ impl Listener {
                     tokio::time::sleep(PAUSE).await;
                 }
             }
+        }
+    }
+
+    /// A caller whose account cannot be told counts as another account.
+    async fn find_origin(&self, peer: SocketAddr) -> Origin {
+        let Ok(own) = self.local_addr() else { return Origin::OtherAccount };
+        if !own.ip().is_loopback() {
+            return Origin::Network;
+        }
+        match blocking(move || is_own_socket(peer, own)).await {
+            Ok(true) => Origin::Owner,
+            _ => Origin::OtherAccount,
         }
     }
 

@@ -34,11 +34,23 @@ pub(super) struct Permit {
     _permit: OwnedSemaphorePermit,
 }
 
+/// Where a connection comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// From this process's own account, to a listener on loopback. That includes the account's SSH tunnels.
+    Owner,
+    /// From any other account, to a listener on loopback. Root is one too, because it may forward for others.
+    OtherAccount,
+    /// From anywhere, to a listener beyond loopback.
+    Network,
+}
+
 /// The caller at the other end of a connection; cheap to clone.
 #[derive(Clone)]
 pub struct Guest {
     number: u64,
     pub peer: SocketAddr,
+    pub origin: Origin,
     strangers: Strangers,
 }
 
@@ -61,7 +73,7 @@ impl Permits {
     }
 
     /// Returns a free permit for `peer`, or evicts the oldest stranger for one. `None` if every caller has been served.
-    pub(super) async fn take(&mut self, peer: SocketAddr) -> Option<Permit> {
+    pub(super) async fn take(&mut self, peer: SocketAddr, origin: Origin) -> Option<Permit> {
         let permit = match self.free.clone().try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => {
@@ -71,7 +83,7 @@ impl Permits {
                 tokio::time::timeout(LEAVING, self.free.clone().acquire_owned()).await.ok()?.ok()?
             }
         };
-        let guest = Guest { number: self.next, peer, strangers: self.strangers.clone() };
+        let guest = Guest { number: self.next, peer, origin, strangers: self.strangers.clone() };
         self.next += 1;
         let (go, word) = oneshot::channel();
         self.strangers.held().insert(guest.number, go);

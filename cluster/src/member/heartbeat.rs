@@ -4,6 +4,7 @@
 use super::metrics_page::pack_metrics;
 use super::token_rate::{TokenCount, TokenRate};
 use super::{ClientError, Session};
+use crate::certificate::Revoked;
 use quorum_proto::v1;
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -166,6 +167,7 @@ impl Beater {
                     }
                     answered = Instant::now();
                     next_warning = FIRST_WARNING;
+                    Revoked::learn(&reply.revoked_keys);
                     self.cancelled.extend(reply.cancelled_leases);
                 }
                 Err(ClientError::Fenced { reason, .. }) => return Pulse::Fenced(reason),

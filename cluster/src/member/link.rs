@@ -33,7 +33,7 @@ pub const CONNECTION_WINDOW: u32 = 32 << 20;
 #[derive(Debug, Clone, Default)]
 pub struct LinkOptions {
     /// `http://HOST:PORT` or `https://HOST:PORT`.
-    /// A bare `HOST:PORT` is plaintext unless there is a secret, and `file:PATH` reads the address from PATH.
+    /// A bare `HOST:PORT` is plaintext unless a secret pins a CA, and `file:PATH` reads the address from PATH.
     pub url: String,
     /// File whose first line is sent as bearer token.
     pub token_file: Option<PathBuf>,
@@ -57,6 +57,11 @@ impl LinkOptions {
         self.secret_file.is_some() || self.secret.as_ref().is_some_and(|secret| !secret.expose().is_empty())
     }
 
+    /// Whether the secret is that of a run without TLS.
+    pub fn has_local_secret(&self) -> bool {
+        self.read_secret().ok().flatten().is_some_and(|secret| matches!(secret.ca_sha256(), Ok(None)))
+    }
+
     /// Returns the secret, if one is given.
     ///
     /// # Errors
@@ -74,6 +79,17 @@ impl LinkOptions {
             return Err(ClientError::Secret(reason.into()));
         }
         Ok(Some(secret))
+    }
+
+    /// The secret or the token to send, if one is given.
+    ///
+    /// # Errors
+    /// It is malformed, or its file cannot be read.
+    pub fn read_token(&self) -> Result<Option<Token>, ClientError> {
+        match self.read_secret()? {
+            Some(secret) => Ok(Some(Token::from_secrets([&secret]))),
+            None => self.token_file.as_deref().map(|path| Token::read("token file", path)).transpose(),
+        }
     }
 
     /// Whether the coordinator is on this machine. False if its address file does not exist yet.
@@ -146,7 +162,8 @@ impl Link {
 
     fn open(options: &LinkOptions, server: Server) -> Result<Self, ClientError> {
         let secret = options.read_secret()?;
-        let scheme = if secret.is_some() { "https" } else { "http" };
+        let pinned_ca = secret.as_ref().map(Secret::ca_sha256).transpose()?.flatten();
+        let scheme = if pinned_ca.is_some() { "https" } else { "http" };
         let url = if options.url.contains("://") { options.url.clone() } else { format!("{scheme}://{}", options.url) };
         let address = |reason: String| ClientError::Address { url: options.url.clone(), reason };
         let mut endpoint = Endpoint::from_shared(url.clone())
@@ -164,23 +181,27 @@ impl Link {
         }
 
         let is_https = endpoint.uri().scheme_str() == Some("https");
-        let token = match &secret {
-            Some(_) if !is_https => {
+        let token = match (&secret, pinned_ca) {
+            (Some(secret), None) if !is_https && loopback(&url) => Some(Token::from_secrets([secret])),
+            (Some(_), None) => {
+                let reason = format!("this secret is for a run on loopback without TLS, and is not sent to {url}");
+                return Err(ClientError::Secret(reason));
+            }
+            (Some(_), Some(_)) if !is_https => {
                 let reason = format!("a secret is sent only over TLS: use https:// instead of {url}, or no secret");
                 return Err(ClientError::Secret(reason));
             }
-            Some(secret) => {
-                endpoint =
-                    trust_pinned_ca(endpoint, secret.ca_sha256()?, server).map_err(|e| address(e.to_string()))?;
+            (Some(secret), Some(pinned_ca)) => {
+                endpoint = trust_pinned_ca(endpoint, pinned_ca, server).map_err(|e| address(e.to_string()))?;
                 Some(Token::from_secrets([secret]))
             }
-            None => {
+            (None, _) => {
                 if is_https || options.tls_ca.is_some() {
                     let config = tls(options, &address)?;
                     let config = if server == Server::Relay { config.domain_name(MEMBER_NAME) } else { config };
                     endpoint = endpoint.tls_config(config).map_err(|e| address(e.to_string()))?;
                 }
-                options.token_file.as_deref().map(|path| Token::read("token file", path)).transpose()?
+                options.read_token()?
             }
         };
 
@@ -199,6 +220,9 @@ impl Link {
         let address = |reason: &str| ClientError::Address { url: url.to_owned(), reason: reason.to_owned() };
         if !secure && self.url.starts_with("https://") && (self.options.has_secret() || !loopback(url)) {
             return Err(address("it is plain text, but the coordinator speaks TLS"));
+        }
+        if self.options.has_local_secret() && !loopback(url) {
+            return Err(address("a local secret is sent only to loopback"));
         }
         let mut options = LinkOptions { url: url.to_owned(), token_file: None, ..(*self.options).clone() };
         if !secure {
@@ -366,6 +390,17 @@ mod tests {
         assert!(link("not a url", None, None).unwrap_err().contains("not a url"));
         assert!(link("https://h:1", None, None).unwrap_err().contains("--tls-ca"));
         assert!(link("http://h:1", Some("/nonexistent/token"), None).unwrap_err().contains("/nonexistent/token"));
+    }
+
+    #[tokio::test]
+    async fn a_local_secret_stays_on_this_machine() {
+        let secret = Secret::new(crate::secret::SecretRole::Worker, None, &"1".repeat(32));
+        let options = |url: &str| LinkOptions { url: url.into(), secret: Some(secret.clone()), ..Default::default() };
+        assert!(Link::new(&options("127.0.0.1:1")).unwrap().token().is_some());
+        for url in ["http://elsewhere.example:1", "elsewhere.example:1", "https://elsewhere.example:1"] {
+            let error = Link::new(&options(url)).map(drop).unwrap_err().to_string();
+            assert!(error.contains("is not sent"), "{error}");
+        }
     }
 
     #[tokio::test]

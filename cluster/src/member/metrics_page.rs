@@ -1,10 +1,10 @@
 //! A worker's or learner's minimal HTTP endpoint for Prometheus and probes: one request per connection. On loopback it
 //! is plain HTTP and accepts only local host names. Elsewhere it uses HTTPS with the process's certificate and requires
-//! the token; `--insecure` makes both optional.
+//! the token; `--insecure` makes both optional. A caller with a revoked certificate is refused.
 
 use super::LinkOptions;
 use super::page::Page;
-use crate::listen::{Listener, ListenerKind};
+use crate::listen::{Caller, Listener, ListenerKind};
 use crate::tls::{TlsListener, may_listen, server_config};
 use crate::token::Token;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -99,8 +99,9 @@ async fn serve_metrics(
     match identity.filter(|_| beyond) {
         None => tokio::spawn(axum::serve(listener, router).into_future()),
         Some((cert, key)) => {
-            let listener = TlsListener::new(listener, server_config(cert, key).map_err(|e| wrong(e.to_string()))?)?;
-            tokio::spawn(axum::serve(listener, router).into_future())
+            let config = server_config(cert, key, link.tls_ca.as_deref()).map_err(|e| wrong(e.to_string()))?;
+            let listener = TlsListener::new(listener, config)?;
+            tokio::spawn(axum::serve(listener, router.into_make_service_with_connect_info::<Caller>()).into_future())
         }
     };
     Ok(announced(bound, &link.url))

@@ -1,10 +1,12 @@
 //! The routes of a process's metrics page, and who may call them.
 
 use super::ready::is_ready;
+use crate::certificate::Revoked;
 use crate::host::{is_local, refusal};
+use crate::listen::Caller;
 use crate::token::Token;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
@@ -41,6 +43,11 @@ impl Page {
             && !is_local(&host)
         {
             return Some((StatusCode::FORBIDDEN, refusal(&host)).into_response());
+        }
+        if let Some(ConnectInfo(Caller { certificate: Some(holder), .. })) = request.extensions().get()
+            && Revoked::from_coordinator().contains(holder)
+        {
+            return Some((StatusCode::FORBIDDEN, "the certificate is revoked\n").into_response());
         }
         let token = self.token.as_ref()?;
         let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz");

@@ -2,6 +2,7 @@
 //! Each join creates a new session, except that a learner keeps its own through an outage if the coordinator lets it.
 
 use super::{ClientError, Link, LinkOptions};
+use crate::certificate::Revoked;
 use quorum_core::config::{self, RunConfig};
 use quorum_proto::v1;
 use std::future::Future;
@@ -107,6 +108,7 @@ impl Session {
                 reply.config_digest
             )));
         }
+        Revoked::learn(&reply.revoked_keys);
         let link = link.with_limit(reply.max_message_bytes);
         crate::logging::about_run(&reply.run_id, &options.caller_id, options.role == v1::Role::RolloutWorker);
         let request =

@@ -1,5 +1,5 @@
-//! Everything that Linux and macOS do differently: the process table, threads, memory, and ending with the parent
-//! process.
+//! Everything that Linux and macOS do differently: the process table, threads, memory, the owners of sockets,
+//! and ending with the parent process.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -7,11 +7,13 @@ mod linux;
 mod macos;
 #[cfg(any(target_os = "macos", test))]
 mod portable;
+#[cfg(target_os = "linux")]
+mod socket_owner;
 #[cfg(test)]
 mod tests;
 
 #[cfg(target_os = "linux")]
-pub use linux::*;
+pub use {linux::*, socket_owner::is_own_socket};
 #[cfg(target_os = "macos")]
 pub use {macos::*, portable::*};
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
@@ -59,6 +61,12 @@ pub(crate) struct Thread {
 /// This machine's name; empty if it has none.
 pub fn hostname() -> String {
     System::host_name().unwrap_or_default()
+}
+
+/// The account under which this process acts.
+pub fn user_id() -> u32 {
+    // SAFETY: takes no pointers, and cannot fail.
+    unsafe { libc::geteuid() }
 }
 
 /// The CPU's model name.

@@ -1,10 +1,12 @@
-//! Processes without /proc and `prctl`. macOS uses this; the tests also run it on Linux.
+//! Processes and sockets without /proc and `prctl`. macOS uses this; the tests also run it on Linux.
 
 use super::Process;
 use std::ffi::CStr;
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt, parent_id};
 use std::process::Command;
+use std::time::Duration;
 use sysinfo::{Pid, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
 /// Sends signal `$3` to process `$1` once its parent is no longer `$2`, and exits when `$1` does.
@@ -16,6 +18,19 @@ while kill -0 "$1"; do
     if parent=$(ps -o ppid= -p "$1") && [ $parent -ne "$2" ]; then kill "-$3" "$1"; exit; fi
     sleep 1
 done"#;
+
+/// macOS comes with `lsof`, but not every PATH leads to it.
+const LSOF: &str = if cfg!(target_os = "macos") { "/usr/sbin/lsof" } else { "lsof" };
+const LSOF_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether this process's account holds the socket that connects `from` to `to`. False if that cannot be told.
+pub fn is_own_socket(from: SocketAddr, to: SocketAddr) -> bool {
+    let mut command = Command::new(LSOF);
+    // Lists this account's sockets with that port by their addresses, and touches no file system that might hang.
+    command.args(["-bwnP", "-Fn", "-a"]).arg(format!("-u{}", super::user_id())).arg(format!("-iTCP:{}", from.port()));
+    let wanted = format!("n{from}->{to}");
+    crate::process::ask(&mut command, LSOF_TIMEOUT).is_ok_and(|sockets| sockets.lines().any(|line| line == wanted))
+}
 
 /// The process with this id, if there is one.
 pub fn process(pid: u32) -> Option<Process> {

@@ -2,6 +2,7 @@
 
 use super::*;
 use std::io::{BufRead, BufReader, Read};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -50,6 +51,41 @@ fn a_child_is_seen_running_stopped_and_gone() {
 
     let before = both(own);
     wait_until("CPU time has risen", || both(own).iter().zip(&before).all(|(now, before)| now.ticks > before.ticks));
+}
+
+/// What each implementation that this machine can run says of a socket.
+fn judge_socket(from: SocketAddr, to: SocketAddr) -> Vec<bool> {
+    let mut verdicts = vec![is_own_socket(from, to)];
+    if Command::new("lsof").arg("-v").output().is_ok() {
+        verdicts.push(portable::is_own_socket(from, to));
+    }
+    verdicts
+}
+
+#[test]
+fn a_socket_is_our_own_only_while_our_account_holds_it() {
+    // Some machines have no IPv6.
+    for listener in ["127.0.0.1:0", "[::1]:0"].into_iter().flat_map(TcpListener::bind) {
+        let server = listener.local_addr().unwrap();
+        let stream = TcpStream::connect(server).unwrap();
+        let (_accepted, client) = listener.accept().unwrap();
+        assert!(!judge_socket(client, server).contains(&false), "{server}");
+
+        let nowhere = SocketAddr::new(server.ip(), 9);
+        assert!(!judge_socket(server, nowhere).contains(&true), "a listening socket is no connection");
+        drop(stream);
+        // A process that another test is starting may hold a copy for a moment.
+        wait_until("the socket has no owner", || !judge_socket(client, server).contains(&true));
+
+        if user_id() == 0 {
+            let hold = format!("exec 3<>/dev/tcp/{}/{}; read -r", server.ip(), server.port());
+            let mut command = Command::new("bash");
+            let mut other = command.args(["-c", &hold]).uid(65534).stdin(Stdio::piped()).spawn().unwrap();
+            let (_accepted, client) = listener.accept().unwrap();
+            assert!(!judge_socket(client, server).contains(&true), "{server}");
+            other.wait().unwrap();
+        }
+    }
 }
 
 /// Starts a child that shares our stderr, prints its id there, and waits for it.

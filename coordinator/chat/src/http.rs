@@ -24,6 +24,17 @@ pub fn is_loopback(url: &str) -> bool {
     }
 }
 
+/// Refuses a URL to which the key and the user's data would travel unencrypted, unless `insecure` allows that.
+///
+/// # Errors
+/// The reason and the remedy, to follow the flag and its URL.
+pub fn check_encryption(url: &str, insecure: bool) -> Result<(), &'static str> {
+    if url.starts_with("https://") || is_loopback(url) || insecure {
+        return Ok(());
+    }
+    Err("your data and key would travel unencrypted; use https, or give --insecure")
+}
+
 pub(crate) struct Connection {
     /// Built on first use, since a blocking client must not be built inside an async task.
     client: OnceLock<reqwest::Result<Client>>,

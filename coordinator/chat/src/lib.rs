@@ -18,7 +18,7 @@ mod tests;
 pub use completion::{Completion, Usage, read_stored_completion};
 pub use failure::{Action, Failure};
 pub use fields::Fields;
-pub use http::is_loopback;
+pub use http::{check_encryption, is_loopback};
 
 use completion::{parse_body, read_completion};
 use failure::Event;

@@ -5,7 +5,7 @@ use super::results::Answered;
 use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
-use quorum_chat::{Action, Chat, ChatRequest, ChatSettings, Completion, Fields, RETRIES};
+use quorum_chat::{Action, Chat, ChatRequest, ChatSettings, Completion, Fields, RETRIES, check_encryption};
 use quorum_cluster::foreign::printable;
 use quorum_cluster::logging::notify;
 use quorum_core::parallel::parallel;
@@ -111,18 +111,19 @@ pub(crate) struct Judge {
 impl Judge {
     /// Returns the judge that the options name, if any, after checking that it can tell a right response from a wrong
     /// one.
-    pub fn from_options(options: &JudgeOptions) -> anyhow::Result<Option<Self>> {
+    pub fn from_options(options: &JudgeOptions, insecure: bool) -> anyhow::Result<Option<Self>> {
         let Some(url) = &options.judge_url else { return Ok(None) };
         let Some(model) = &options.judge_model else { return Ok(None) };
-        Self::connect(url, model.clone(), options.judge_calls).map(Some)
+        Self::connect(url, model.clone(), options.judge_calls, insecure).map(Some)
     }
 
     /// Creates and checks a judge for `model` at `url`, with up to `calls` concurrent requests.
-    pub fn connect(url: &str, model: String, calls: u8) -> anyhow::Result<Self> {
+    pub fn connect(url: &str, model: String, calls: u8, insecure: bool) -> anyhow::Result<Self> {
         ensure!(
             url.starts_with("http://") || url.starts_with("https://"),
             "--judge-url {url}: give it as http://HOST:PORT/v1, or with https"
         );
+        check_encryption(url, insecure).map_err(|reason| anyhow!("--judge-url {url}: {reason}"))?;
         let settings = ChatSettings {
             key_variable: KEY_VARIABLE.to_owned(),
             timeout: TIMEOUT,

@@ -7,10 +7,10 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
-use quorum_cluster::listen::{Listener, ListenerKind};
+use quorum_cluster::listen::{Caller, Listener, ListenerKind};
 use quorum_cluster::logging::notify;
 use quorum_cluster::member::StopSignals;
-use quorum_server::web::{Caller, POLICY, Plain, local_names, welcoming};
+use quorum_server::web::{POLICY, local_names, welcoming};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::TcpListener;
@@ -102,7 +102,7 @@ impl Page {
         let address = self.listener.local_addr()?;
         self.listener.set_nonblocking(true)?;
         let socket = tokio::net::TcpListener::from_std(self.listener)?;
-        let listener = Plain(Listener::new(socket, ListenerKind::Pages));
+        let listener = Listener::new(socket, ListenerKind::Pages);
 
         let app = build_router(state.clone()).into_make_service_with_connect_info::<Caller>();
         let server = axum::serve(listener, app).with_graceful_shutdown(wait_for_closing(state.closing.subscribe()));

@@ -23,6 +23,7 @@ pub(crate) fn is_untouched_copy(dir: &Path) -> bool {
 pub(crate) fn copy_run(source: &Reopened, edits: Vec<KnownLabel>, to: &Path) -> anyhow::Result<()> {
     let scratch = tempfile::tempdir_in(quorum_core::durable::parent(to))?;
     let draft = scratch.path().join("run");
+    quorum_cluster::private::create_dir(&draft)?;
     copy_files(&source.run.dir, &draft)?;
     copy_files(&source.run.dir.join(REVIEW), &draft.join(REVIEW))?;
     append_edits(source, edits, &draft)?;
@@ -47,7 +48,7 @@ fn append_edits(source: &Reopened, edits: Vec<KnownLabel>, dir: &Path) -> anyhow
 }
 
 fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
+    fs::create_dir_all(to)?;
     if !from.exists() {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! A run under way: its servers, children and observers, from their start to their end.
 
-use super::join_lines::JoinLines;
+use super::join_lines::{JoinLines, choose_secrets_id};
 use crate::options::RunOptions;
 use crate::show::{Progress, Start};
 use anyhow::Context;
@@ -13,10 +13,10 @@ use quorum_labels::inputs::RunInputs;
 use quorum_labels::reader::Reader;
 use quorum_labels::reward_program::RewardProgram;
 use quorum_preflight::prepare::Prepared;
-use quorum_server::authority::locate_folder;
+use quorum_server::authority::Authority;
 use quorum_server::launcher::{self, ChildEvent, Hung, Launch, LaunchSpec, Launcher, Roster};
 use quorum_server::run::{Handle, Parts, RunEnd, start};
-use quorum_server::service::{PublicAddress, Server, Shared, Sockets, serve};
+use quorum_server::service::{PublicAddress, Server, Shared, Sockets, serve_with_secrets};
 use quorum_server::trace::{self, Trace};
 use quorum_server::weights::WeightStore;
 use quorum_store::ledger::Ledger;
@@ -58,14 +58,15 @@ pub(crate) fn start_run(
     let http = sockets.http.local_addr()?;
     let takes_learner = options.workers == 0 && prepared.material.sample_only.is_none();
     let run_dir = Some(prepared.dir.path()).filter(|_| takes_learner);
-    let join_lines = JoinLines::write(&prepared.material.config, grpc, http, run_dir, options)?;
+    let secrets_id = choose_secrets_id(&prepared.run_id);
+    let join_lines = JoinLines::write(&prepared.material.config, &secrets_id, grpc, http, run_dir, options)?;
     show_start(&progress, &prepared, grpc, http, join_lines.as_ref());
     spawn_progress_ticker(&progress);
 
     let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
     let weights = WeightStore::new(inputs.config.rollout.max_lag);
     // Locate the child executables first, so that a missing one fails before the run starts.
-    let launches = plan_launches(options, &inputs, grpc)?;
+    let launches = plan_launches(options, &inputs, grpc, &secrets_id)?;
 
     let (hung, inbox) = launcher::hung();
     logging::about_run(&run_id, "coordinator", false);
@@ -97,14 +98,14 @@ pub(crate) fn start_run(
     let reward_program = RewardProgram::from_config(config, &logs);
     let shared =
         Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
-    let server = serve(sockets, &inputs.config.cluster, &shared, metrics_page)?;
+    let server = serve_with_secrets(sockets, &inputs.config.cluster, &shared, metrics_page, Some(&secrets_id))?;
     let launcher = if launches.is_empty() {
         None
     } else {
         let on_event = forward_child_events(handle.clone(), observer);
         Some(Launcher::start(launches, dir.logs(), children, inbox, on_event)?)
     };
-    write_endpoints(&dir, &inputs, grpc, http)?;
+    write_endpoints(&dir, &inputs, grpc, http, &secrets_id)?;
     if let Some(join_lines) = join_lines {
         join_lines.announce();
     }
@@ -126,15 +127,20 @@ fn spawn_progress_ticker(progress: &Arc<Progress>) {
 }
 
 /// Lists the child processes to start on this machine.
-fn plan_launches(options: &RunOptions, inputs: &RunInputs, grpc: SocketAddr) -> anyhow::Result<Vec<Launch>> {
+fn plan_launches(
+    options: &RunOptions,
+    inputs: &RunInputs,
+    grpc: SocketAddr,
+    secrets_id: &str,
+) -> anyhow::Result<Vec<Launch>> {
     if options.workers == 0 {
         return Ok(Vec::new());
     }
     if inputs.sample_only.is_some() {
-        return Ok(launcher::plan_workers(&make_launch_spec(options, inputs, grpc, options.workers)?)?);
+        return Ok(launcher::plan_workers(&make_launch_spec(options, inputs, grpc, secrets_id, options.workers)?)?);
     }
     let workers = if has_leases(inputs) { options.workers } else { 0 };
-    Ok(launcher::plan(&make_launch_spec(options, inputs, grpc, workers)?)?)
+    Ok(launcher::plan(&make_launch_spec(options, inputs, grpc, secrets_id, workers)?)?)
 }
 
 fn start_hook(options: &RunOptions, dir: &RunDir, run_id: &str) -> anyhow::Result<Option<Arc<Hook>>> {
@@ -184,13 +190,20 @@ fn show_start(
 
 /// Writes the endpoints file, through which remote processes find the run.
 /// Called last, once startup can no longer fail.
-fn write_endpoints(dir: &RunDir, inputs: &RunInputs, grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<()> {
+fn write_endpoints(
+    dir: &RunDir,
+    inputs: &RunInputs,
+    grpc: SocketAddr,
+    http: SocketAddr,
+    secrets_id: &str,
+) -> anyhow::Result<()> {
     let cluster = &inputs.config.cluster;
     let endpoints = serde_json::json!({
         "grpc": grpc.to_string(),
         "http": http.to_string(),
         "url": PublicAddress::for_members(cluster, grpc).url(),
         "uses_secrets": cluster.uses_secrets(),
+        "secrets_id": secrets_id,
         "pid": std::process::id(),
     });
 
@@ -258,12 +271,14 @@ fn make_launch_spec(
     options: &RunOptions,
     inputs: &RunInputs,
     grpc: SocketAddr,
+    secrets_id: &str,
     workers: u32,
 ) -> anyhow::Result<LaunchSpec> {
     let cluster = &inputs.config.cluster;
     // The other ranks wait while rank 0 writes f32 weights and two moments.
     let checkpoint_bytes =
         12 * inputs.weights_bytes() / quorum_core::digest::weight_size(inputs.config.train.precision) as u64;
+    let authority = cluster.uses_secrets().then(Authority::open).transpose()?;
 
     Ok(LaunchSpec {
         workers,
@@ -281,7 +296,7 @@ fn make_launch_spec(
         tls_ca: cluster.tls_ca.clone(),
         tls_cert: cluster.tls_member_cert.clone(),
         tls_key: cluster.tls_member_key.clone(),
-        secrets: cluster.uses_secrets().then(locate_folder).transpose()?,
+        secrets: authority.map(|authority| authority.derive_secrets(secrets_id)),
         log: make_child_log_spec(&options.log).to_string(),
     })
 }

@@ -6,18 +6,23 @@ use quorum_core::config::{
     ObjectiveSection, OptimSection, PoolSection, ReplaySection, RolloutSection, RunSection, SentinelSection,
     TeacherSection, from_toml, to_toml,
 };
+use std::fs::DirBuilder;
+use std::hash::{BuildHasher, RandomState};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-/// A temporary directory that is removed on drop.
+/// A temporary directory that only its owner can enter, and that is removed on drop.
 pub(crate) struct ScratchDir(pub PathBuf);
 
 impl ScratchDir {
-    /// Chooses a path for the command `name`, without creating the directory.
+    /// Creates one for the command `name`. If that fails, so does the command's first write, which says why.
     pub fn new(name: &str) -> Self {
-        // Add the time, because containers reuse pids and a killed process may have left its directory behind.
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-        Self(std::env::temp_dir().join(format!("quorum-{name}-{}-{now}", std::process::id())))
+        // No other account can guess the name and create the directory first.
+        let random = RandomState::new().hash_one(name);
+        let path = std::env::temp_dir().join(format!("quorum-{name}-{}-{random:016x}", std::process::id()));
+        let _ = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        Self(path)
     }
 }
 

@@ -5,9 +5,9 @@ use quorum_cluster::logging::notify;
 use std::fs::{self, File, TryLockError};
 use std::path::Path;
 
-/// Creates `dir` and locks the file `name` in it; `None` if another process holds the lock.
+/// Creates `dir` as a private folder, and locks the file `name` in it; `None` if another process holds the lock.
 pub(crate) fn lock(dir: &Path, name: &str) -> std::io::Result<Option<File>> {
-    fs::create_dir_all(dir)?;
+    quorum_cluster::private::create_dir(dir)?;
     let file = File::create(dir.join(name))?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Ok(None),

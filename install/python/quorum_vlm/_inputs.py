@@ -7,6 +7,7 @@ import json
 import math
 import os
 import re
+import stat
 import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Mapping
@@ -60,6 +61,13 @@ class InputStore:
     def beside(cls, output: PathLike) -> "InputStore":
         # The folder is hidden, so its links never count as images of the folder around it.
         return cls(Path(output).expanduser().absolute().parent / ".quorum-inputs")
+
+    def make_folder(self) -> Path:
+        """Creates the folder without access for other accounts, unless its parent is shared with a group."""
+        self.folder.parent.mkdir(parents=True, exist_ok=True)
+        is_shared = self.folder.parent.stat().st_mode & stat.S_ISGID
+        self.folder.mkdir(mode=0o770 if is_shared else 0o700, exist_ok=True)
+        return self.folder
 
     def save_data(self, data: Data | None, has_fields: bool = False, run: Path | None = None) -> PathLike | None:
         """With `has_fields`, its columns may hold the values of a schema. A `run` that exists keeps its own copy."""
@@ -129,7 +137,8 @@ class InputStore:
 
     def replace(self, output: PathLike, name: str, text: str) -> Path:
         file = self.locate_table(output, name)
-        file.parent.mkdir(parents=True, exist_ok=True)
+        self.make_folder()
+        file.parent.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=self.folder) as scratch:
             draft = Path(scratch) / name
             draft.write_text(text, encoding="utf-8")
@@ -154,7 +163,7 @@ class InputStore:
         return rows
 
     def save_cell(self, value: Any) -> Any:
-        return save_pil_image(value, self.folder / "images") if is_pil_image(value) else to_plain(value)
+        return save_pil_image(value, self.make_folder() / "images") if is_pil_image(value) else to_plain(value)
 
     def save_choices(self, choices: Choices | None) -> PathLike | None:
         if choices is None or isinstance(choices, str | os.PathLike):
@@ -180,7 +189,7 @@ class InputStore:
 
     def save(self, name: str, text: str, links: Mapping[str, Path]) -> Path:
         folder = self.locate(name, text, links)
-        self.folder.mkdir(parents=True, exist_ok=True)
+        self.make_folder()
         if folder.exists():
             return folder / name
         with tempfile.TemporaryDirectory(dir=self.folder) as scratch:

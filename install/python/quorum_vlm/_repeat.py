@@ -18,7 +18,8 @@ SYSTEM_FILES = {".DS_Store", "Thumbs.db", "desktop.ini", "@eaDir"}
 def run_replacing(output: Path, call: list[str], progress: bool) -> str:
     """Moves the earlier output aside while the command writes a new one, and puts it back if that fails."""
     output = output.absolute()
-    folder = InputStore.beside(output).folder
+    store = InputStore.beside(output)
+    folder = store.folder
     record = folder / f"wrote-{hashlib.sha256(json.dumps(call).encode()).hexdigest()[:16]}.json"
     earlier = [output.parent / name for name in list_untouched(record, output.parent)]
     aside = Path(tempfile.mkdtemp(dir=folder)) if earlier else folder
@@ -38,7 +39,7 @@ def run_replacing(output: Path, call: list[str], progress: bool) -> str:
 
     # Without a record, the next call just refuses to replace the output.
     with suppress(OSError):
-        folder.mkdir(exist_ok=True)
+        store.make_folder()
         added = list_companions(output) - others
         # Another program may have written a table of such a name meanwhile, and that must never be replaced.
         own = [path for path in added if path.suffix == ".xml" or path.name in summary]

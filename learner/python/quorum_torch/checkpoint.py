@@ -14,7 +14,7 @@ from typing import Any
 import torch.distributed.checkpoint as dcp
 from torch.distributed.checkpoint.staging import DefaultStager, StagingOptions
 
-from . import files
+from . import files, metadata
 from .group import Group
 from .state import State, local
 
@@ -59,7 +59,7 @@ def save(
 def load_moments(directory: str | None, state: State, group: Group) -> None:
     """From a checkpoint of any number of ranks; zeros without one."""
     if directory:
-        dcp.load(state.moments, checkpoint_id=directory, process_group=group.control)
+        dcp.load(state.moments, storage_reader=metadata.Reader(directory), process_group=group.control)
         return
     for moments in state.moments.values():
         for shard in local(moments.values()):

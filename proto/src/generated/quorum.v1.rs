@@ -133,6 +133,9 @@ pub struct JoinReply {
     /// into a server that was started for that run's model.
     #[prost(bool, tag = "18")]
     pub other_model: bool,
+    /// The BLAKE3 hashes of the revoked public keys, whose holders the member's own listeners must refuse.
+    #[prost(bytes = "bytes", repeated, tag = "19")]
+    pub revoked_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Tells a learner which weights to load.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -219,6 +222,9 @@ pub struct HeartbeatReply {
     /// Another rank of the learner is lost, but may still come back.
     #[prost(bool, tag = "4")]
     pub rank_lost: bool,
+    /// As in JoinReply.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub revoked_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveRequest {

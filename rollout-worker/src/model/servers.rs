@@ -72,7 +72,7 @@ impl Model {
         };
 
         let model_dir = start_files.as_ref().map(|files| files.copy.dir().to_owned());
-        let needs = Needs { model_dir, ..self.list_needs(&session.config, options, adapters) };
+        let needs = Needs { model_dir, ..self.list_needs(&session.config, options, &parts) };
         let start_error = |source| WorkerError::Start { what: "the engine's server", source };
         let mut servers = Vec::new();
         for index in indices {
@@ -135,7 +135,8 @@ impl Model {
         if (images.min_pixels..images.max_pixels).contains(&pixels) { pixels as u64 } else { 0 }
     }
 
-    fn list_needs(&self, config: &RunConfig, options: &Options, adapters: bool) -> Needs {
+    fn list_needs(&self, config: &RunConfig, options: &Options, parts: &Partition) -> Needs {
+        let adapters = parts.lora.is_some();
         let processor = &self.checkpoint.processor;
         let untiled_settings = processor.image_processor().and_then(|images| images.untiled_settings());
         // Only the server knows how many tokens its own processor makes of an image.
@@ -154,6 +155,7 @@ impl Model {
             pixels: [config.data.min_pixels, max_pixels],
             untiled: untiled_settings.is_some(),
             untiled_settings,
+            partial_updates: !adapters && parts.frozen.total() > 0 && parts.trainable.total() > 0,
             nccl: options.engine_nccl.is_some(),
             colocated: config.cluster.colocate,
             sequences: max_sequences(config),

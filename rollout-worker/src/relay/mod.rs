@@ -8,8 +8,8 @@ pub use crate::deprecated::relay::*;
 pub use cache::{RelayCache, Tee};
 
 use crate::error::WorkerError;
-use quorum_cluster::certificate::Holder;
-use quorum_cluster::listen::{Incoming, Listener, ListenerKind, welcome};
+use quorum_cluster::certificate::{Holder, Revoked};
+use quorum_cluster::listen::{Guest, Incoming, Listener, ListenerKind, Origin, welcome};
 use quorum_cluster::member::{LinkOptions, Session};
 use quorum_cluster::network::{self, Socket};
 use quorum_cluster::tls::{choose_provider, may_listen};
@@ -49,10 +49,12 @@ pub struct Relay {
     server: Option<JoinHandle<()>>,
 }
 
-/// Rejects calls that lack the token, if one is configured, and calls from viewers.
+/// Rejects calls that lack the token, if one is configured, and calls from viewers and revoked certificates.
 #[derive(Clone)]
 struct Authenticator {
     token: Option<Token>,
+    /// Whether callers prove here what the coordinator asks of them. If not, other accounts on loopback are refused.
+    checks_credentials: bool,
 }
 
 impl Interceptor for Authenticator {
@@ -61,7 +63,15 @@ impl Interceptor for Authenticator {
         if self.token.as_ref().is_some_and(|token| !token.matches(given)) {
             return Err(Status::unauthenticated("the call carries no valid token"));
         }
-        if !Holder::identify(request.extensions()).roles.take_part() {
+        let origin = request.extensions().get::<Guest>().map_or(Origin::OtherAccount, |guest| guest.origin);
+        if origin == Origin::OtherAccount && !self.checks_credentials {
+            return Err(Status::permission_denied("this relay serves only its own account"));
+        }
+        let holder = Holder::identify(request.extensions());
+        if Revoked::from_coordinator().contains(&holder) {
+            return Err(Status::permission_denied("the certificate is revoked"));
+        }
+        if !holder.roles.take_part() {
             return Err(Status::permission_denied("the certificate is a viewer's, who gets no weights"));
         }
         welcome(&mut request);
@@ -80,6 +90,8 @@ impl Relay {
         let coordinator_is_local = options.link.is_loopback();
         let listen = match options.listen.as_deref() {
             Some(OFF) => None,
+            // Such a worker is a guest from another account, and the owner's workers have no secret to show it.
+            _ if options.link.has_local_secret() => None,
             None if coordinator_is_local => Some("127.0.0.1:0"),
             other => other,
         };
@@ -95,7 +107,7 @@ impl Relay {
 
         let address = resolve(listen, &relay_error)?;
         let has_secret = options.link.has_secret();
-        // A secret outlives the run, so it goes only to a verified relay, even on loopback.
+        // A secret opens the run to other machines, so it goes only to a verified relay, even on loopback.
         let tls = has_secret || (options.link.tls_cert.is_some() && !address.ip().is_loopback());
         if !may_listen(address, tls, has_secret || options.link.token_file.is_some(), options.insecure) {
             let what = "it is not a loopback address: join with a secret, or give --tls-cert, --tls-key and \
@@ -127,12 +139,15 @@ impl Relay {
         let token = link.token_file.as_deref().map(|path| Token::read("--token-file", path)).transpose();
         let token = token.map_err(|e| relay_error(e.to_string()))?;
         // All workers have the same secret.
-        let authenticator = Authenticator { token: if link.has_secret() { session.link.token() } else { token } };
+        let token = if link.has_secret() { session.link.token() } else { token };
+        let uses_tls = self.url.starts_with("https://");
+        let client_auth = !session.config.cluster.tls_client_ca.is_empty();
+        let checks_credentials = if client_auth { uses_tls } else { token.is_some() };
+        let authenticator = Authenticator { token, checks_credentials };
 
         let mut builder =
             Server::builder().http2_keepalive_interval(Some(KEEPALIVE)).http2_keepalive_timeout(Some(KEEPALIVE));
-        if self.url.starts_with("https://") {
-            let client_auth = !session.config.cluster.tls_client_ca.is_empty();
+        if uses_tls {
             let config = if link.has_secret() {
                 let identity = Identity::from_pem(&session.reply.relay_certificate, &session.reply.relay_key);
                 ServerTlsConfig::new().identity(identity)

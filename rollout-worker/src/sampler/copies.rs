@@ -4,7 +4,8 @@
 use crate::options::host;
 use anyhow::Context;
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -57,9 +58,12 @@ impl WorkerDir {
         fs::create_dir_all(root)?;
         remove_abandoned(root);
         let name = |n: u32| root.join(format!("{DIR_PREFIX}{}-{}-{n}", host(), std::process::id()));
+        // A server under another account reads the copies through an `--engine-dir` that has the setgid bit.
+        let is_shared = root != std::env::temp_dir() && root.metadata()?.permissions().mode() & 0o2000 != 0;
+        let mode = if is_shared { 0o750 } else { 0o700 };
         let mut n = 0;
         let dir = loop {
-            match fs::create_dir(name(n)) {
+            match DirBuilder::new().mode(mode).create(name(n)) {
                 Ok(()) => break name(n),
                 Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => n += 1,
                 Err(e) => return Err(e),
@@ -148,6 +152,8 @@ mod tests {
         let write = |dir: &Path| Ok(fs::create_dir(dir)?);
         let one = copies.get_or_write("a", write).unwrap();
         assert!(!left.exists(), "its owner is dead");
+        let worker_dir = one.dir().ancestors().nth(2).unwrap();
+        assert_eq!(worker_dir.metadata().unwrap().permissions().mode() & 0o777, 0o700);
         let theirs = other.get_or_write("a", write).unwrap();
         let two = copies.get_or_write("a", |_| panic!("it is there")).unwrap();
         drop(one);

@@ -17,6 +17,8 @@ pub struct Needs {
     pub untiled: bool,
     /// The processor's settings for that; SmolVLM's by default.
     pub untiled_settings: Option<Value>,
+    /// The frozen and the trained tensors arrive separately, so it must keep those that an update lacks.
+    pub partial_updates: bool,
     /// Full weights arrive by NCCL.
     pub nccl: bool,
     /// It shares its GPUs with the learner: it must be able to sleep, and is not started before it is needed.

@@ -28,9 +28,16 @@ wait $server"#;
 
 /// A launched server.
 pub struct Program {
+    launch: Launch,
+    state: Mutex<ProcessState>,
+}
+
+/// How the server is started, each time.
+struct Launch {
     command: String,
     key: String,
-    state: Mutex<ProcessState>,
+    /// As [`Needs::partial_updates`].
+    partial_updates: bool,
 }
 
 struct ProcessState {
@@ -81,9 +88,10 @@ impl Program {
             Some(key) => key,
             None => random_key()?,
         };
-        let child = if needs.colocated { None } else { Some(spawn(&command, &key)?) };
+        let launch = Launch { command, key, partial_updates: needs.partial_updates };
+        let child = if needs.colocated { None } else { Some(launch.spawn()?) };
         let state = ProcessState::new(child, 1);
-        Ok(Self { command, key, state: Mutex::new(state) })
+        Ok(Self { launch, state: Mutex::new(state) })
     }
 
     /// The key in this process's environment.
@@ -93,7 +101,7 @@ impl Program {
 
     /// The key that it was started with: the given one, or a random one.
     pub fn key(&self) -> &str {
-        &self.key
+        &self.launch.key
     }
 
     fn state(&self) -> MutexGuard<'_, ProcessState> {
@@ -129,8 +137,10 @@ impl Program {
     pub(super) fn keep_running(&self) -> Result<Option<Duration>, ProgramError> {
         let mut state = self.state();
         if state.child.is_none() && state.given_up.is_none() {
-            let child = spawn(&self.command, &self.key)
-                .map_err(|e| ProgramError::NotStarted(format!("`{}` cannot be started: {e}", self.command)))?;
+            let child = self
+                .launch
+                .spawn()
+                .map_err(|e| ProgramError::NotStarted(format!("`{}` cannot be started: {e}", self.launch.command)))?;
             *state = ProcessState::new(Some(child), 1);
         }
         if let Some(status) = state.child.as_mut().and_then(reap_if_exited) {
@@ -159,10 +169,12 @@ impl Program {
 
     /// Restarts a server that exited with `status`, or says why that would not help.
     fn restart(&self, state: &ProcessState, status: ExitStatus) -> Result<Child, ProgramError> {
-        let command = &self.command;
+        let command = &self.launch.command;
         if state.answered && state.starts < MAX_STARTS {
             tracing::warn!(command, %status, "the engine has ended and is started again");
-            return spawn(command, &self.key)
+            return self
+                .launch
+                .spawn()
                 .map_err(|e| ProgramError::NotStarted(format!("`{command}` cannot be started again: {e}")));
         }
         let why = if state.answered { "again and again" } else { "before it answered" };
@@ -212,18 +224,22 @@ fn random_key() -> std::io::Result<String> {
     Ok(quorum_core::digest::sha256_hex(&bytes))
 }
 
-fn spawn(command: &str, key: &str) -> std::io::Result<Child> {
-    let mut shell = Command::new("sh");
-    shell.args(["-c", SUPERVISOR_SCRIPT, "engine", command]).stdin(Stdio::piped()).stdout(std::io::stderr());
-    shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
-    // The key goes in the environment, because anybody on the machine can read the arguments.
-    shell.envs([(KEY_VARIABLE, key), ("SGLANG_ADMIN_API_KEY", key)]);
-    if std::env::var_os("VLLM_API_KEY").is_some() {
-        // vLLM would demand a key that is meant for another server.
-        shell.env("VLLM_API_KEY", key);
+impl Launch {
+    fn spawn(&self) -> std::io::Result<Child> {
+        let Self { command, key, partial_updates } = self;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", SUPERVISOR_SCRIPT, "engine", command]).stdin(Stdio::piped()).stdout(std::io::stderr());
+        shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
+        shell.env("VLLM_NO_USAGE_STATS", "1");
+        if *partial_updates {
+            // By default, vLLM refuses an update that lacks some of the model's tensors.
+            shell.env("VLLM_RELOAD_MODE", "layerwise");
+        }
+        // The key goes in the environment, because anybody on the machine can read the arguments.
+        shell.envs([(KEY_VARIABLE, key), ("VLLM_API_KEY", key), ("SGLANG_ADMIN_API_KEY", key)]);
+        tracing::info!(command, "starting the engine");
+        Child::spawn_group(&mut shell)
     }
-    tracing::info!(command, "starting the engine");
-    Child::spawn_group(&mut shell)
 }
 
 #[cfg(test)]
@@ -264,6 +280,29 @@ mod tests {
         program.answered();
         ended(&program);
         assert!(program.tend().unwrap_err().contains("again and again"));
+    }
+
+    /// Returns a launched server's key and the environment that it got.
+    async fn read_environment(needs: &Needs) -> (String, Vec<String>) {
+        let dir = tempfile::tempdir().unwrap();
+        let command = format!("cd {} && env > draft && mv draft seen", dir.path().display());
+        let program = Program::start(ServerKind::Vllm, &command, 0, "http://127.0.0.1:1", needs).await.unwrap();
+        let read = || std::fs::read_to_string(dir.path().join("seen")).ok();
+        let seen = quorum_cluster::process::poll_for(Duration::from_secs(60), read).unwrap();
+        (program.key().to_owned(), seen.lines().map(str::to_owned).collect())
+    }
+
+    #[tokio::test]
+    async fn it_demands_a_fresh_key_reports_nothing_and_takes_partial_updates_if_needed() {
+        let layerwise = "VLLM_RELOAD_MODE=layerwise".to_owned();
+        let (key, variables) = read_environment(&Needs::default()).await;
+        assert!(variables.contains(&format!("VLLM_API_KEY={key}")));
+        assert!(variables.contains(&"VLLM_NO_USAGE_STATS=1".to_owned()));
+        assert!(!variables.contains(&layerwise));
+
+        let (next_key, variables) = read_environment(&Needs { partial_updates: true, ..Needs::default() }).await;
+        assert_ne!(next_key, key);
+        assert!(variables.contains(&layerwise));
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@ use super::dialect::{
     Dialect, LONG_TIMEOUT, Response, SHORT_TIMEOUT, ServerError, ServerKind, ServerRequest, Source, WeightUpdate, post,
 };
 use super::http::{CallError, Http};
+use super::vllm::{INCOMPLETE_UPDATE, PARTIAL_UPDATE_HINT};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::ValueEnum;
@@ -78,6 +79,10 @@ impl Server {
             Source::Nccl(_) => reason,
         };
         self.dialect.load(&self.http, update).await.map_err(|error| match error {
+            // The same command would start a server that refuses again.
+            ServerError::NeedsRestart(reason) | ServerError::Internal(reason) if reason.contains(INCOMPLETE_UPDATE) => {
+                ServerError::Unusable(format!("{PARTIAL_UPDATE_HINT} ({reason})"))
+            }
             // No prompt is involved, so a rejection is the server's fault.
             ServerError::Prompt(reason) | ServerError::Unusable(reason) => ServerError::Unusable(with_hint(reason)),
             ServerError::NeedsRestart(reason) => ServerError::NeedsRestart(with_hint(reason)),

@@ -15,6 +15,10 @@ use serde_json::{Value, json};
 const DEV_MODE_HINT: &str = "start it with VLLM_SERVER_DEV_MODE=1 in its environment";
 const LORA_HINT: &str =
     "start it with --enable-lora, a --max-lora-rank that takes train.lora.rank, and VLLM_ALLOW_RUNTIME_LORA_UPDATING=1";
+/// From the error with which vLLM refuses an update that lacks some of the model's tensors.
+pub(super) const INCOMPLETE_UPDATE: &str = "the update did not load";
+pub(super) const PARTIAL_UPDATE_HINT: &str = "it refuses a part of the model's weights, which is what a run with \
+    train.freeze sends: start it with VLLM_RELOAD_MODE=layerwise in its environment";
 
 /// vLLM's smallest and largest default for `--max-num-seqs` on a GPU.
 const A100_SEQUENCES: usize = 256;

@@ -3,8 +3,8 @@
 
 use crate::support;
 
-use quorum_cluster::certificate::VIEWER_NAME;
-use quorum_cluster::member::LinkOptions;
+use quorum_cluster::certificate::{Revoked, VIEWER_NAME};
+use quorum_cluster::member::{Heartbeat, LinkOptions};
 use quorum_cluster::tls::MEMBER_NAME;
 use quorum_proto::v1;
 use quorum_proto::v1::relay_client::RelayClient;
@@ -13,10 +13,13 @@ use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use support::{Fake, config};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Status};
 
+const LIMIT: Duration = Duration::from_secs(60);
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
 /// An authority, and a member's certificate and key signed by it.
@@ -95,7 +98,8 @@ async fn a_relay_wants_the_certificate_and_the_token() {
     settings.cluster.tls_cert = "cert.pem".into();
     settings.cluster.tls_key = "key.pem".into();
     settings.cluster.tls_client_ca = "ca.pem".into();
-    let fake = Fake::new(settings, &BTreeMap::new()).serve().await;
+    let coordinator = Fake::new(settings, &BTreeMap::new());
+    let fake = coordinator.serve().await;
     let link = LinkOptions {
         url: fake.url.clone(),
         token_file: Some(write("token", TOKEN)),
@@ -107,7 +111,8 @@ async fn a_relay_wants_the_certificate_and_the_token() {
     let options = RelayOptions { listen: Some(format!("{own}:0")), dir: None, link, insecure: false };
     let mut relay = Relay::bind(options).await.unwrap();
     assert!(relay.url.starts_with("https://"), "{}", relay.url);
-    relay.serve(&fake.session().await).unwrap();
+    let session = fake.session().await;
+    relay.serve(&session).unwrap();
 
     let url = relay.url.clone();
     let no_connection = |codes: [Code; 2]| {
@@ -133,4 +138,43 @@ async fn a_relay_wants_the_certificate_and_the_token() {
     let served = calls(channel(&url, &right.ca, Some(&right)), Some(TOKEN)).await;
     assert!(!no_connection(served), "all right: {served:?}");
     assert!(served.iter().all(|c| *c != Code::Unauthenticated), "all right: {served:?}");
+
+    coordinator.inside().revoked_keys = Revoked::read(&write("revoked.pem", &right.cert)).unwrap().list_keys();
+    let _heartbeat = Heartbeat::start(&session, Arc::default(), LIMIT);
+    let began = Instant::now();
+    while Revoked::from_coordinator().is_empty() {
+        assert!(began.elapsed() < LIMIT, "no heartbeat has brought the revoked key");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let mut request = Request::new(v1::FetchWeightsRequest::default());
+    request.metadata_mut().insert("authorization", format!("Bearer {TOKEN}").parse().unwrap());
+    let refused = RelayClient::new(channel(&url, &right.ca, Some(&right))).fetch_weights(request).await.unwrap_err();
+    assert!(refused.message().contains("revoked"), "{refused}");
+}
+
+/// Only root can act as a second account.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_on_loopback_serves_only_its_own_account() {
+    let fake = Fake::new(config(), &BTreeMap::new()).serve().await;
+    let mut relay = Relay::bind(RelayOptions { link: fake.link(), ..RelayOptions::default() }).await.unwrap();
+    relay.serve(&fake.session().await).unwrap();
+    let ask = |url: String| async move {
+        let mut client = RelayClient::connect(url).await.unwrap();
+        client.fetch_frozen(v1::FetchFrozenRequest::default()).await.unwrap_err().message().to_owned()
+    };
+    assert!(ask(relay.url.clone()).await.contains("this relay serves run"));
+    if quorum_cluster::os::user_id() != 0 {
+        return;
+    }
+
+    let url = relay.url.clone();
+    let as_nobody = std::thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        // SAFETY: takes no pointers. It makes another account the owner of the sockets that this thread opens.
+        unsafe { libc::setfsuid(65534) };
+        runtime.block_on(ask(url))
+    });
+    let refusal = as_nobody.join().unwrap();
+    assert!(refusal.contains("only its own account"), "{refusal}");
 }

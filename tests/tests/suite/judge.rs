@@ -123,3 +123,15 @@ fn a_rate_limited_reasoning_model_that_answers_in_parts_judges() {
     assert!(seen["all"]["figures"]["judged"]["mean"] == 0.1, "{seen} {stderr}");
     assert!(stderr.contains("temperature 0"), "{seen} {stderr}");
 }
+
+#[test]
+fn the_key_does_not_travel_unencrypted() {
+    let scratch = tempfile::tempdir().unwrap();
+    // Only the scripted server could get a request, as the proxy for that name.
+    let proxy = serve(|_, _| panic!("nothing may be sent"));
+    let mut command = coordinator(&["eval", "--config=tests/configs/small.toml", "--judge-model=wise"]);
+    command.arg("--judge-url=http://judge.invalid/v1").env("QUORUM_JUDGE_KEY", "key").env("TMPDIR", scratch.path());
+    let output = command.env("http_proxy", &proxy).env("HTTP_PROXY", &proxy).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains("would travel unencrypted"), "{stderr}");
+}

@@ -33,6 +33,7 @@ mod output;
 mod partial;
 mod parts;
 mod peers;
+mod private;
 mod quickstart;
 mod recipes;
 mod restarts;

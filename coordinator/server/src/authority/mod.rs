@@ -1,23 +1,25 @@
-//! The CA and the secrets that a coordinator makes for itself when it is given `cluster.hosts`.
+//! The CA that a coordinator makes for itself when it is given `cluster.hosts`, and the keys of its secrets.
 //!
-//! They belong to the user and not to a run, so the same join lines work for a resumed run, for the runs that a command
-//! starts, and for the next run. They are kept in a private folder, because a run directory is shared and mirrored.
+//! Both belong to the user and not to a run. They are kept in a private folder, because a run directory is copied and
+//! mirrored.
 
 mod issue;
+mod secrets;
 
 pub use issue::{LOCAL_NAMES, generate_hex, make_ca_params, make_leaf_params, parse_host};
+pub use secrets::{LocalAddresses, LocalSecrets, Secrets, format_dashboard_lines};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorum_cluster::secret::{RANDOM_DIGITS, Secret, SecretRole};
+use quorum_cluster::secret::SecretRole;
 use quorum_cluster::tls::{COORDINATOR_NAME, MEMBER_NAME};
 use quorum_core::digest::sha256_hex;
 use rcgen::{ExtendedKeyUsagePurpose, Issuer, KeyPair, PublicKeyData};
+use secrets::SecretKey;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
@@ -28,9 +30,6 @@ const CA_DAYS: u64 = 3650;
 /// Other certificates are issued at every start. Apple's systems refuse any that lasts longer than 825 days.
 const LEAF_DAYS: u64 = 800;
 
-/// Whether this process has made a CA.
-static IS_NEW: AtomicBool = AtomicBool::new(false);
-
 /// A certificate followed by the CA's, and its key, all in PEM.
 #[derive(Clone, Default)]
 pub(crate) struct ServerIdentity {
@@ -38,18 +37,17 @@ pub(crate) struct ServerIdentity {
     pub key: String,
 }
 
-/// This user's CA and secrets.
+/// This user's CA, and a key for each role's secrets.
 pub struct Authority {
     dir: PathBuf,
-    /// Whether the CA was made by this process, so that no earlier join line works.
-    pub is_new: bool,
     /// The CA's certificate, in PEM.
     pub ca: String,
+    ca_sha256: String,
     issuer: Issuer<'static, KeyPair>,
     coordinator_key: KeyPair,
-    worker: Secret,
-    learner: Secret,
-    viewer: Secret,
+    worker_key: SecretKey,
+    learner_key: SecretKey,
+    viewer_key: SecretKey,
 }
 
 /// The folder of the CA and the secrets: `quorum/cluster` in `$XDG_STATE_HOME` or in `~/.local/state`.
@@ -61,13 +59,29 @@ pub fn locate_folder() -> anyhow::Result<PathBuf> {
     Ok(state.join("quorum/cluster"))
 }
 
-/// The file in `dir` with a role's secret, as `--secret-file` reads it.
-pub fn locate_secret(dir: &Path, role: SecretRole) -> PathBuf {
+fn create_folder(dir: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(quorum_core::durable::parent(dir))?;
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
+/// The file in `dir` with a role's secret for the run that started last, as `--secret-file` reads it.
+fn locate_secret(dir: &Path, role: SecretRole) -> PathBuf {
     dir.join(format!("{}.secret", role.name()))
 }
 
+/// Opens a role's key. The user has it replaced by deleting the role's secret.
+fn open_role_key(dir: &Path, role: SecretRole) -> anyhow::Result<SecretKey> {
+    let secret_file = locate_secret(dir, role);
+    let key_file = secret_file.with_extension("key");
+    if !secret_file.exists() && key_file.exists() {
+        std::fs::remove_file(&key_file).with_context(|| key_file.display().to_string())?;
+    }
+    read_or_create(&secret_file, || Ok("# No run has started yet.\n".to_owned()))?;
+    SecretKey::open(&key_file)
+}
+
 impl Authority {
-    /// Reads this user's CA and secrets, and makes those that are missing.
+    /// Reads this user's CA and keys, and makes those that are missing.
     pub fn open() -> anyhow::Result<Self> {
         let dir = locate_folder()?;
         Self::open_in(&dir).with_context(|| {
@@ -76,11 +90,7 @@ impl Authority {
     }
 
     fn open_in(dir: &Path) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(quorum_core::durable::parent(dir))?;
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        if !dir.join(CA_FILE).exists() {
-            IS_NEW.store(true, Ordering::Relaxed);
-        }
+        create_folder(dir)?;
         let ca_file = read_or_create(&dir.join(CA_FILE), || {
             let key = KeyPair::generate()?;
             let mut params = make_ca_params(CA_DAYS)?;
@@ -92,47 +102,43 @@ impl Authority {
         let (ca_key, ca) = ca_file.split_at(start);
         let ca_sha256 = sha256_hex(&CertificateDer::from_pem_slice(ca.as_bytes())?);
 
-        let open_secret = |role| {
-            let file = locate_secret(dir, role);
-            read_or_create(&file, || {
-                let secret = Secret::new(role, &ca_sha256, &generate_hex(RANDOM_DIGITS / 2)?);
-                Ok(format!("{}\n", secret.expose()))
-            })?;
-            let secret = Secret::read(&file).ok().with_context(|| describe_damage(&file))?;
-            ensure!(
-                secret.ca_sha256()? == ca_sha256,
-                "{} belongs to another CA; delete it to make a new one",
-                file.display()
-            );
-            Ok(secret)
-        };
         let key = read_or_create(&dir.join(COORDINATOR_KEY_FILE), || Ok(KeyPair::generate()?.serialize_pem()))?;
         Ok(Self {
             dir: dir.to_owned(),
-            is_new: IS_NEW.load(Ordering::Relaxed),
             ca: ca.to_owned(),
+            ca_sha256,
             issuer: Issuer::new(make_ca_params(CA_DAYS)?, KeyPair::from_pem(ca_key)?),
             coordinator_key: KeyPair::from_pem(&key)
                 .with_context(|| describe_damage(&dir.join(COORDINATOR_KEY_FILE)))?,
-            worker: open_secret(SecretRole::Worker)?,
-            learner: open_secret(SecretRole::Learner)?,
-            viewer: open_secret(SecretRole::Viewer)?,
+            worker_key: open_role_key(dir, SecretRole::Worker)?,
+            learner_key: open_role_key(dir, SecretRole::Learner)?,
+            viewer_key: open_role_key(dir, SecretRole::Viewer)?,
         })
     }
 
-    pub fn secret(&self, role: SecretRole) -> &Secret {
-        match role {
-            SecretRole::Worker => &self.worker,
-            SecretRole::Learner => &self.learner,
-            SecretRole::Viewer => &self.viewer,
-        }
+    /// As [`Self::open`], for a command that only looks at a run. `None` if this user has no CA.
+    pub fn find() -> anyhow::Result<Option<Self>> {
+        locate_folder()?.join(CA_FILE).is_file().then(Self::open).transpose()
     }
 
-    /// Writes a file that only this user can read into the folder, and returns its path.
-    pub fn write_private(&self, name: &str, text: &str) -> anyhow::Result<PathBuf> {
+    pub fn derive_secrets(&self, run_id: &str) -> Secrets {
+        Secrets::new(|role| {
+            let key = match role {
+                SecretRole::Worker => &self.worker_key,
+                SecretRole::Learner => &self.learner_key,
+                SecretRole::Viewer => &self.viewer_key,
+            };
+            key.derive(role, Some(&self.ca_sha256), run_id)
+        })
+    }
+
+    /// Writes a run's join lines to the file `name`, and returns its path. Each role's file gets that run's secret.
+    pub fn publish(&self, secrets: &Secrets, name: &str, lines: &str) -> anyhow::Result<PathBuf> {
+        for role in SecretRole::ALL {
+            write_private(&locate_secret(&self.dir, role), &format!("{}\n", secrets.get(role).expose()))?;
+        }
         let path = self.dir.join(name);
-        let written = draft_private(&self.dir, text).and_then(|draft| Ok(draft.persist(&path)?));
-        written.with_context(|| format!("cannot write {}", path.display()))?;
+        write_private(&path, lines)?;
         Ok(path)
     }
 
@@ -179,6 +185,12 @@ fn read_or_create(path: &Path, make_text: impl FnOnce() -> anyhow::Result<String
     std::fs::read_to_string(path).with_context(|| path.display().to_string())
 }
 
+/// Replaces a file with one that only this user can read.
+fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
+    let written = draft_private(quorum_core::durable::parent(path), text).and_then(|draft| Ok(draft.persist(path)?));
+    written.map(drop).with_context(|| format!("cannot write {}", path.display()))
+}
+
 fn describe_damage(path: &Path) -> String {
     format!("{} is damaged; delete it to make a new one", path.display())
 }
@@ -197,27 +209,25 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn secrets_are_private_and_last_until_their_file_is_removed() {
+    fn secrets_are_private_belong_to_one_run_and_last_until_their_file_is_removed() {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path().join("state/cluster");
-        let first = Authority::open_in(&dir).unwrap();
-        first.write_private("join-7070.txt", "lines").unwrap();
+        let authority = Authority::open_in(&dir).unwrap();
+        let first = authority.derive_secrets("run");
+        authority.publish(&first, "join-7070.txt", "lines").unwrap();
         let files: Vec<PathBuf> = std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
-        assert_eq!(files.len(), 6);
+        assert_eq!(files.len(), 9);
         for path in files.iter().chain([&dir]) {
             assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "others can read {path:?}");
         }
-        assert!(!first.ca.contains("PRIVATE"));
+        assert!(!authority.ca.contains("PRIVATE"));
+        assert_ne!(authority.derive_secrets("next").learner, first.learner);
 
         std::fs::remove_file(locate_secret(&dir, SecretRole::Worker)).unwrap();
-        let second = Authority::open_in(&dir).unwrap();
-        assert!(first.is_new);
-        assert_eq!(second.secret(SecretRole::Learner), first.secret(SecretRole::Learner));
-        assert_ne!(second.secret(SecretRole::Worker), first.secret(SecretRole::Worker));
-        assert_eq!(second.format_curl_pin(), first.format_curl_pin());
-
-        std::fs::remove_file(dir.join(CA_FILE)).unwrap();
-        let error = Authority::open_in(&dir).err().unwrap().to_string();
-        assert!(error.contains("worker.secret belongs to another CA"), "{error}");
+        let reopened = Authority::open_in(&dir).unwrap();
+        let second = reopened.derive_secrets("run");
+        assert_eq!(second.learner, first.learner);
+        assert_ne!(second.worker, first.worker);
+        assert_eq!(reopened.format_curl_pin(), authority.format_curl_pin());
     }
 }

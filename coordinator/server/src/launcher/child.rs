@@ -144,6 +144,9 @@ impl Child {
         command.args(&self.launch.args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(Stdio::piped());
         // A secret in this shell is for some other coordinator.
         command.env_remove(SECRET_VARIABLE).env_remove(SECRET_FILE_VARIABLE);
+        if let Some(secret) = &self.launch.secret {
+            command.env(SECRET_VARIABLE, secret.expose());
+        }
         if self.launch.group && is_root() {
             // mpirun needs two confirmations from root; running the coordinator as root implies them.
             command.envs([("OMPI_ALLOW_RUN_AS_ROOT", "1"), ("OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1")]);

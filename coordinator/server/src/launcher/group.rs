@@ -80,7 +80,8 @@ impl Transport {
             args.extend_from_slice(more);
             args
         };
-        let plain = |name: String, args| Launch { name, program: learner.to_path_buf(), args, group: false };
+        let plain =
+            |name: String, args| Launch { name, program: learner.to_path_buf(), args, group: false, secret: None };
         match self {
             Self::One => {
                 // Explicit, because inside a batch job the environment's rank and world size count other tasks.
@@ -103,7 +104,7 @@ impl Transport {
                 args.push(learner.display().to_string());
                 // Each rank appends its number to the name.
                 args.extend(rank("learner", devices.first(), &[]));
-                vec![Launch { name: "learner".into(), program: "mpirun".into(), args, group: true }]
+                vec![Launch { name: "learner".into(), program: "mpirun".into(), args, group: true, secret: None }]
             }
         }
     }

@@ -1,5 +1,6 @@
 //! A process to start, and launch errors.
 
+use quorum_cluster::secret::Secret;
 use std::path::PathBuf;
 
 /// A process to start.
@@ -10,6 +11,8 @@ pub struct Launch {
     pub args: Vec<String>,
     /// Whether this is a wrapper such as mpirun, whose children are the run's members.
     pub group: bool,
+    /// Goes into its environment, which other accounts cannot read.
+    pub secret: Option<Secret>,
 }
 
 /// Why the processes cannot be started.

@@ -3,9 +3,8 @@
 use super::group::Transport;
 use super::launch::{Launch, LaunchError};
 use super::probe::computes_on;
-use crate::authority::locate_secret;
+use crate::authority::Secrets;
 use quorum_cluster::gpus::fill_in_index;
-use quorum_cluster::secret::SecretRole;
 use quorum_core::RunConfig;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -35,8 +34,8 @@ pub struct LaunchSpec {
     pub tls_ca: String,
     pub tls_cert: String,
     pub tls_key: String,
-    /// The folder with each role's secret, if the run uses secrets.
-    pub secrets: Option<PathBuf>,
+    /// `None` if members need no secret.
+    pub secrets: Option<Secrets>,
     pub log: String,
 }
 
@@ -79,14 +78,17 @@ pub fn plan(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
         n => n as usize,
     };
     let transport = if spec.torch { Transport::Torch } else { Transport::choose(ranks, devices) };
-    let mut flags = common_flags(spec, SecretRole::Learner);
+    let mut flags = common_flags(spec);
     flags.extend(["--group-seconds".to_owned(), spec.group_seconds.to_string()]);
     let mut launches = transport.launches(&executable("learner")?, ranks, threads, devices, &flags);
+    for launch in &mut launches {
+        launch.secret = spec.secrets.as_ref().map(|secrets| secrets.learner.clone());
+    }
     launches.extend(plan_workers(spec)?);
     Ok(launches)
 }
 
-fn common_flags(spec: &LaunchSpec, role: SecretRole) -> Vec<String> {
+fn common_flags(spec: &LaunchSpec) -> Vec<String> {
     let mut common = vec!["--coordinator".to_owned(), spec.url.clone(), "--log".into(), spec.log.clone()];
     let files = [
         ("--token-file", &spec.token_file),
@@ -99,16 +101,13 @@ fn common_flags(spec: &LaunchSpec, role: SecretRole) -> Vec<String> {
             common.extend([flag.to_owned(), value.clone()]);
         }
     }
-    if let Some(dir) = &spec.secrets {
-        common.extend(["--secret-file".to_owned(), locate_secret(dir, role).display().to_string()]);
-    }
     common
 }
 
 /// As [`plan`], for the rollout workers alone.
 pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
     let all = spec.cores.max(1);
-    let common = common_flags(spec, SecretRole::Worker);
+    let common = common_flags(spec);
     let mut launches = Vec::new();
     if spec.workers > 0 {
         let worker = executable("rollout-worker")?;
@@ -130,7 +129,8 @@ pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
                 args.extend(launches.flat_map(|launch| ["--engine-launch".to_owned(), launch]));
                 args.extend_from_slice(&spec.engine_flags);
             }
-            launches.push(Launch { name, program: worker.clone(), args, group: false });
+            let secret = spec.secrets.as_ref().map(|secrets| secrets.worker.clone());
+            launches.push(Launch { name, program: worker.clone(), args, group: false, secret });
         }
     }
     Ok(launches)

@@ -4,7 +4,13 @@ use super::*;
 use std::sync::mpsc;
 
 fn shell(name: &str, script: &str) -> Launch {
-    Launch { name: name.into(), program: "/bin/sh".into(), args: vec!["-c".into(), script.into()], group: false }
+    Launch {
+        name: name.into(),
+        program: "/bin/sh".into(),
+        args: vec!["-c".into(), script.into()],
+        group: false,
+        secret: None,
+    }
 }
 
 fn start(launches: Vec<Launch>, logs: &std::path::Path) -> (Launcher, mpsc::Receiver<ChildEvent>) {

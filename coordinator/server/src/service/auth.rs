@@ -1,5 +1,6 @@
 //! Authentication, authorisation and rate limiting. Decided from a call's headers, before its message is read.
 //!
+//! - On loopback, a run without a token takes calls from its own account, and from others only with a secret.
 //! - Each caller may make `cluster.calls_per_second` calls. Messages are limited to 1 MiB, or
 //!   `cluster.max_message_bytes` for groups and weights.
 //! - Connections are capped, and close after 10 seconds without a valid request or 75 seconds of silence.
@@ -8,16 +9,17 @@
 //! - A process id (`--id`, up to 128 letters, digits and `._-:@`) is bound to the certificate it joined with, and text
 //!   from callers is escaped in logs.
 //!
-//! A certificate with the role `member` has all client roles. Without client certificates (`cluster.tls_client_ca`),
-//! the token allows everything. CRLs and OCSP are not consulted, and the key exchange is not post-quantum. The line for
-//! Prometheus pins the coordinator's public key, which curl checks even with `--insecure`.
+//! A certificate that names no role is a viewer's, but has all client roles if it names `quorum-member`. Without client
+//! certificates (`cluster.tls_client_ca`), the token allows everything. CRLs and OCSP are not consulted, and the key
+//! exchange is not post-quantum. The line for Prometheus pins the coordinator's public key, which curl checks even with
+//! `--insecure`.
 
 use super::error::ServeError;
 use super::methods::{Method, may_call};
-use crate::authority::Authority;
+use crate::authority::Secrets;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use quorum_cluster::certificate::{Holder, Revoked};
-use quorum_cluster::listen::{Guest, welcome};
+use quorum_cluster::listen::{Guest, Origin, welcome};
 use quorum_cluster::secret::SecretRole;
 use quorum_cluster::token::Token;
 use quorum_core::config::ClusterSection;
@@ -47,11 +49,13 @@ struct Allowance {
 /// limit.
 #[derive(Clone)]
 pub(super) struct Authenticator {
-    /// The shared token, or the secrets of all roles.
+    /// The shared token.
     pub token: Option<Token>,
-    /// Empty unless the run uses secrets.
+    /// The secrets that are accepted.
     secrets: Vec<(SecretRole, Token)>,
-    revoked: Option<Revoked>,
+    /// Whether nothing but a secret is accepted, as with `--host`.
+    needs_secret: bool,
+    pub revoked: Option<Revoked>,
     rate: Option<Arc<DefaultKeyedRateLimiter<Allowance>>>,
     /// Limits the warnings about refused joins.
     complaints: Arc<Mutex<Complaints>>,
@@ -59,18 +63,14 @@ pub(super) struct Authenticator {
 }
 
 impl Authenticator {
-    pub fn new(cluster: &ClusterSection, authority: Option<&Authority>) -> Result<Self, ServeError> {
+    pub fn new(cluster: &ClusterSection, secrets: Option<&Secrets>) -> Result<Self, ServeError> {
         let [token, revoked] =
             [&cluster.token_file, &cluster.tls_revoked].map(|f| (!f.is_empty()).then(|| Path::new(f)));
-        let mut token = token.map(|path| Token::read("cluster.token_file", path)).transpose()?;
-        let mut secrets = Vec::new();
-        if let Some(authority) = authority {
-            token = Some(Token::from_secrets(SecretRole::ALL.map(|role| authority.secret(role))));
-            secrets.extend(SecretRole::ALL.map(|role| (role, Token::from_secrets([authority.secret(role)]))));
-        }
+        let pair_with_roles = |all: &Secrets| SecretRole::ALL.map(|role| (role, Token::from_secrets([all.get(role)])));
         Ok(Self {
-            token,
-            secrets,
+            token: token.map(|path| Token::read("cluster.token_file", path)).transpose()?,
+            secrets: secrets.into_iter().flat_map(pair_with_roles).collect(),
+            needs_secret: cluster.uses_secrets(),
             revoked: revoked.map(Revoked::read).transpose()?,
             rate: NonZeroU32::new(cluster.calls_per_second).map(|n| Arc::new(RateLimiter::keyed(Quota::per_second(n)))),
             complaints: Arc::default(),
@@ -78,18 +78,27 @@ impl Authenticator {
         })
     }
 
-    /// Checks the call's token or secret, and returns the role of a secret.
+    /// Checks the call's secret, token or account, and returns the role of a secret.
     fn authenticate(&self, request: &Request<()>) -> Result<Option<SecretRole>, &'static str> {
         let given = request.metadata().get("authorization").map(|v| v.as_bytes());
-        if !self.secrets.is_empty() {
-            let matching = self.secrets.iter().find(|(_, secret)| secret.matches(given));
-            let (role, _) = matching.ok_or("the secret is wrong; copy the join line again from the coordinator")?;
+        if let Some((role, _)) = self.secrets.iter().find(|(_, secret)| secret.matches(given)) {
             return Ok(Some(*role));
         }
+        if self.needs_secret {
+            return Err(
+                "the secret is wrong, or belongs to another run; copy the join line again from the coordinator",
+            );
+        }
+        let origin = request.extensions().get::<Guest>().map_or(Origin::OtherAccount, |guest| guest.origin);
+        let has_certificate = Holder::identify(request.extensions()).key.is_some();
         match (&self.token, given) {
             (Some(_), None) => Err("the call carries no valid token: give the process --token-file"),
             (Some(token), given) if !token.matches(given) => {
                 Err("the call carries no valid token: the one in --token-file is not the coordinator's")
+            }
+            (None, _) if origin == Origin::OtherAccount && !has_certificate => {
+                Err("the run is private to the account that started it: join under that account, or with the run's \
+                     secret, which its owner finds in ~/.local/state/quorum/cluster")
             }
             _ => Ok(None),
         }
@@ -104,8 +113,8 @@ impl Authenticator {
 
     fn is_used_up(&self, allowance: &Allowance) -> bool {
         let Some(rate) = &self.rate else { return false };
-        // Without a token, local processes are indistinguishable and have full access anyway.
-        if self.token.is_none() && allowance.address.is_loopback() {
+        // Without credentials, local processes are indistinguishable and have full access anyway.
+        if self.token.is_none() && allowance.key.is_none() && allowance.address.is_loopback() {
             return false;
         }
         if rate.len() > ALLOWANCES {
@@ -153,7 +162,10 @@ pub(super) fn not_its_role(call: &Extensions, what: &str) -> Status {
     let role = Holder::identify(call).roles.name();
     let reason = match call.get::<SecretRole>() {
         Some(_) => format!("a {role}'s secret may not {what}: use the join line that is for this program"),
-        None => format!("a {role}'s certificate may not {what}: give the process the --tls-cert of its role"),
+        None => format!(
+            "a {role}'s certificate may not {what}: give the process the --tls-cert of its role, which has the DNS \
+             name quorum-worker or quorum-learner"
+        ),
     };
     counted("forbidden", Status::permission_denied(reason))
 }

@@ -5,7 +5,7 @@ use super::look::Look;
 use super::names::Names;
 use super::{ChunkStream, Shared, entry};
 use crate::authority::ServerIdentity;
-use quorum_cluster::certificate::Holder;
+use quorum_cluster::certificate::{Holder, Revoked};
 use quorum_cluster::member::MemberFailure;
 use quorum_proto::PROTOCOL_VERSION;
 use quorum_proto::v1::cluster_server::Cluster;
@@ -20,9 +20,15 @@ pub(super) struct ClusterService {
     pub names: Names,
     /// For the relays of workers that have only a secret.
     pub relay_identity: Option<ServerIdentity>,
+    pub revoked: Option<Revoked>,
 }
 
 impl ClusterService {
+    /// For the members' own listeners.
+    fn list_revoked_keys(&self) -> Vec<bytes::Bytes> {
+        self.revoked.as_ref().map(Revoked::list_keys).unwrap_or_default()
+    }
+
     fn admit(&self, request: v1::JoinRequest) -> Result<(Role, v1::JoinRequest), Status> {
         let refuse = |reason: String| Err(counted("forbidden", Status::permission_denied(reason)));
         let request = match entry::join(request) {
@@ -113,6 +119,7 @@ impl Cluster for ClusterService {
             relay_certificate,
             relay_key,
             other_model: inputs.is_other_model,
+            revoked_keys: self.list_revoked_keys(),
         }))
     }
 
@@ -127,7 +134,13 @@ impl Cluster for ClusterService {
             .await?;
         let stop = beat.stop.is_some();
         let reason = beat.stop.unwrap_or_default();
-        let reply = v1::HeartbeatReply { stop, reason, cancelled_leases: beat.cancelled, rank_lost: beat.is_rank_lost };
+        let reply = v1::HeartbeatReply {
+            stop,
+            reason,
+            cancelled_leases: beat.cancelled,
+            rank_lost: beat.is_rank_lost,
+            revoked_keys: self.list_revoked_keys(),
+        };
         Ok(Response::new(reply))
     }
 

@@ -7,6 +7,8 @@ use quorum_cluster::member::ClientError;
 pub enum ServeError {
     #[error("{key} {path}: {reason}")]
     File { key: &'static str, path: String, reason: String },
+    #[error("a socket has no address: {0}")]
+    Socket(std::io::Error),
     #[error(transparent)]
     Access(#[from] ClientError),
     #[error("TLS from cluster.tls_cert and cluster.tls_key: {0}")]

@@ -25,7 +25,7 @@ mod weights;
 pub use address::PublicAddress;
 pub use error::ServeError;
 pub use listen::{ListenError, Sockets, addresses, bind};
-pub use server::{Server, serve};
+pub use server::{Server, serve, serve_with_secrets};
 
 use crate::run::Handle;
 use crate::weights::WeightStore;

@@ -4,14 +4,14 @@ use super::address::PublicAddress;
 use crate::authority::Authority;
 use axum::Router;
 use axum::routing::get;
-use quorum_cluster::secret::SecretRole;
+use quorum_cluster::secret::Secret;
 
 const CONFIG: &str = include_str!("../../../../deploy/prometheus/prometheus-tls.yml");
 const ALERTS: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
 
 /// The configuration holds the viewer's secret, so these routes must require a secret themselves.
-pub(super) fn router(authority: &Authority, dashboard: &PublicAddress) -> Router {
-    let config = fill_in_config(&dashboard.authority, authority.secret(SecretRole::Viewer).expose());
+pub(super) fn router(authority: &Authority, viewer: &Secret, dashboard: &PublicAddress) -> Router {
+    let config = fill_in_config(&dashboard.authority, viewer.expose());
     Router::new()
         .route("/prometheus/prometheus.yml", get(config))
         .route("/prometheus/alerts.yml", get(ALERTS))

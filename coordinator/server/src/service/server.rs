@@ -14,7 +14,8 @@ use super::observe::MeteredService;
 use super::page;
 use super::prometheus;
 use super::rollout::RolloutService;
-use crate::authority::{Authority, ServerIdentity};
+use crate::authority::{Authority, LocalAddresses, LocalSecrets, Secrets, ServerIdentity};
+use crate::web::Door;
 use metrics_exporter_prometheus::PrometheusHandle;
 use quorum_cluster::listen::{Incoming, Listener, ListenerKind};
 use quorum_cluster::member::{CONNECTION_WINDOW, STREAM_WINDOW};
@@ -40,6 +41,7 @@ pub struct Server {
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
     look: Look,
+    _local_secrets: Option<LocalSecrets>,
 }
 
 impl Server {
@@ -60,7 +62,7 @@ impl Server {
     }
 }
 
-/// Starts both servers on their sockets.
+/// Starts both servers on their sockets, without secrets. On loopback, only this account can use them.
 ///
 /// # Errors
 /// Certificates or token cannot be used.
@@ -70,6 +72,20 @@ pub fn serve(
     shared: &Shared,
     page: PrometheusHandle,
 ) -> Result<Server, ServeError> {
+    serve_with_secrets(sockets, cluster, shared, page, None)
+}
+
+/// As [`serve`], and admits those who have the secrets that are derived from `secrets_id`.
+///
+/// # Errors
+/// Certificates or token cannot be used.
+pub fn serve_with_secrets(
+    sockets: Sockets,
+    cluster: &ClusterSection,
+    shared: &Shared,
+    page: PrometheusHandle,
+    secrets_id: Option<&str>,
+) -> Result<Server, ServeError> {
     let (stop, stopped) = watch::channel(false);
     let look = Look::new(shared);
     let authority = cluster.uses_secrets().then(Authority::open).transpose().map_err(ServeError::Authority)?;
@@ -77,7 +93,33 @@ pub fn serve(
     let identity = identity.transpose().map_err(ServeError::Authority)?;
     let relay_identity = authority.as_ref().map(Authority::issue_for_relays);
     let relay_identity = relay_identity.transpose().map_err(ServeError::Authority)?;
-    let guard = Authenticator::new(cluster, authority.as_ref())?;
+
+    let grpc_address = sockets.grpc.local_addr().map_err(ServeError::Socket)?;
+    let http_address = sockets.http.local_addr().map_err(ServeError::Socket)?;
+    let dashboard = PublicAddress::for_dashboard(cluster, http_address);
+    let members_url = PublicAddress::for_members(cluster, grpc_address).url();
+    let takes_local_secrets = grpc_address.ip().is_loopback() && !cluster.uses_tls();
+    let addresses = LocalAddresses {
+        dashboard_url: &dashboard.url(),
+        dashboard_port: http_address.port(),
+        members_url: takes_local_secrets.then_some(&members_url),
+    };
+    let local_secrets = secrets_id.filter(|_| authority.is_none()).and_then(|id| LocalSecrets::publish(id, &addresses));
+    let secrets = match &authority {
+        Some(authority) => secrets_id.map(|id| authority.derive_secrets(id)),
+        None => local_secrets.as_ref().map(|local| local.secrets.clone()),
+    };
+    let guard = Authenticator::new(cluster, secrets.as_ref().filter(|_| authority.is_some() || takes_local_secrets))?;
+    // Beyond loopback, `listen` requires both TLS and a token unless --insecure is given.
+    // Even then, whichever is set is enforced.
+    let door = Door {
+        token: guard.token.clone(),
+        secrets: secrets.as_ref().map(Secrets::to_token),
+        revoked: guard.revoked.clone(),
+        is_open: guard.token.is_none() && authority.is_none(),
+        uses_tls: dashboard.uses_tls,
+    };
+
     let limit = cluster.max_message_bytes;
     let mut builder = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
@@ -97,7 +139,13 @@ pub fn serve(
         };
     }
     let names = Names::default();
-    let members = ClusterService { shared: shared.clone(), look: look.clone(), names: names.clone(), relay_identity };
+    let members = ClusterService {
+        shared: shared.clone(),
+        look: look.clone(),
+        names: names.clone(),
+        relay_identity,
+        revoked: guard.revoked.clone(),
+    };
     let router = builder
         .add_service(guarded!(ClusterServer, members, limit.min(SMALL)))
         .add_service(guarded!(
@@ -123,18 +171,18 @@ pub fn serve(
         }
     });
     let mut app = http::router(shared.clone(), look.clone(), page);
-    // On loopback, the pages require no secret.
     if let Some(authority) = &authority
-        && let Some(bound) = sockets.http.local_addr().ok().filter(|bound| !bound.ip().is_loopback())
+        && let Some(secrets) = &secrets
+        && dashboard.uses_tls
     {
-        app = app.merge(prometheus::router(authority, &PublicAddress::for_dashboard(cluster, bound)));
+        app = app.merge(prometheus::router(authority, &secrets.viewer, &dashboard));
     }
     let pages = page::serve(
         Listener::new(sockets.http, ListenerKind::Pages),
         app,
         cluster,
         identity.as_ref(),
-        guard.token.as_ref(),
+        door,
         signal(stopped),
     )?;
     let http = tokio::spawn(async move {
@@ -142,7 +190,7 @@ pub fn serve(
             tracing::error!("HTTP server: {e}");
         }
     });
-    Ok(Server { stop, tasks: vec![grpc, http], look })
+    Ok(Server { stop, tasks: vec![grpc, http], look, _local_secrets: local_secrets })
 }
 
 fn tls(cluster: &ClusterSection, identity: Option<&ServerIdentity>) -> Result<ServerTlsConfig, ServeError> {

@@ -14,13 +14,14 @@ mod source;
 mod teacher;
 #[cfg(test)]
 mod tests;
+mod thumbnail;
 mod validation;
 mod visits;
 mod voters;
 
 pub(crate) use api::has_listeners;
 pub use api::image_type;
-pub use door::{Caller, Plain, Secure, welcoming};
+pub use door::{Door, welcoming};
 pub use host::local_names;
 pub use report::report_page;
 pub use source::Source;
@@ -89,4 +90,10 @@ fn routes(source: Arc<Source>) -> Router {
         .route("/prompts/{row}", get(api::prompt));
     let data_routes = if source.is_live() { source.snapshots.share(data_routes) } else { data_routes };
     data_routes.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)
+}
+
+impl Source {
+    pub fn run_id(&self) -> &str {
+        &self.run_id
+    }
 }

@@ -1,12 +1,13 @@
 //! The dashboard as one file, with scripts, styles, API responses and images embedded.
-//! It needs no server and loads nothing.
+//! It needs no server and loads nothing. It is meant for sharing, so it holds no original image, no folder of a path,
+//! and nothing of a row but what its question and its answers show.
 
-use super::api::image_type;
 use super::groups::{self, Filter, Order};
 use super::source::{ApiError, Source};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use super::thumbnail::make_thumbnail;
 use quorum_core::vote::Outcome;
+use quorum_data::decode::Limits;
+use quorum_store::record::shared::{PathShortener, share_settings, shorten_path};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -18,6 +19,10 @@ const LEAST: usize = 8;
 const OF_OUTCOME: usize = 4;
 /// Budget for the embedded images, in encoded bytes.
 const IMAGES: usize = 8 << 20;
+/// Fields of a group that may name a person: its file, its id and its own system message.
+const PRIVATE_FIELDS: [&str; 3] = ["name", "id", "system"];
+const NOTICE: &str = "<p class=\"notice\">This report holds examples from the run's data: questions, labels, \
+    responses and small copies of images. Look through them before you share it.</p>";
 
 /// Renders the report's HTML.
 ///
@@ -25,9 +30,7 @@ const IMAGES: usize = 8 << 20;
 /// The ledger cannot be read.
 pub async fn report_page(source: &Arc<Source>) -> Result<String, ApiError> {
     let mut overview = source.overview().await?;
-    if let Some(object) = overview.as_object_mut() {
-        object.insert("config_toml".into(), source.inputs.published_toml().into());
-    }
+    overview["run_dir"] = shorten_path(&source.run_dir).into();
     source.read(move |source| assemble(source, overview)).await
 }
 
@@ -36,15 +39,17 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     let (list, details) = samples(source)?;
     let mut images = Map::new();
     let mut budget = IMAGES;
+    let config = &source.inputs.config;
     let voters = super::voters::weighed(source, &Default::default())?;
     let of_groups = details.iter().filter_map(|(_, g)| g.get("images")?.as_array()).flatten();
     let of_voters = voters["rows"].as_array().into_iter().flatten().map(|row| &row["image"]);
     let hashes: BTreeSet<&str> = of_groups.chain(of_voters).filter_map(Value::as_str).collect();
     for hash in hashes {
         let Some(bytes) = source.inputs.blob(hash) else { continue };
-        let Some(kind) = image_type(&bytes).filter(|_| bytes.len() <= budget) else { continue };
-        budget -= bytes.len();
-        images.insert(hash.to_owned(), format!("data:{kind};base64,{}", STANDARD.encode(&*bytes)).into());
+        let thumbnail = make_thumbnail(&bytes, &Limits::from(&config.data));
+        let Some(thumbnail) = thumbnail.filter(|url| url.len() <= budget) else { continue };
+        budget -= thumbnail.len();
+        images.insert(hash.to_owned(), thumbnail.into());
     }
     let mut answers = Map::new();
     let evaluated = overview["evaluations"].as_object().into_iter().flatten().filter_map(|(step, _)| step.parse().ok());
@@ -57,7 +62,30 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     answers.insert("groups".into(), list);
     answers.insert("voters?offset=0".into(), voters);
     answers.extend(details);
+
+    let mut answers = Value::Object(answers);
+    remove_private_fields(&mut answers);
+    PathShortener::new(config, &source.run_dir).shorten(&mut answers);
+    answers["run"]["config_toml"] = share_settings(config).to_string().into();
     Ok(page(&json!({ "answers": answers, "images": images })))
+}
+
+/// Removes them from every group, wherever it is listed.
+fn remove_private_fields(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_private_fields),
+        Value::Object(fields) => {
+            let is_group = fields.contains_key("slot");
+            if is_group {
+                fields.retain(|name, _| !PRIVATE_FIELDS.contains(&name.as_str()));
+            }
+            if let Some(Value::Array(names)) = fields.get_mut("image_names") {
+                names.clear();
+            }
+            fields.values_mut().for_each(remove_private_fields);
+        }
+        _ => {}
+    }
 }
 
 /// The list of example groups, and the details of each: the newest, those with least agreement, and some of every
@@ -97,7 +125,7 @@ fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
 
 /// index.html with all its resources inlined.
 fn page(data: &Value) -> String {
-    let mut html = include_str!("../../../web/index.html").to_owned();
+    let mut html = include_str!("../../../web/index.html").replacen("<main>", &format!("<main>\n{NOTICE}"), 1);
     let styles = [
         ("uplot.css", include_str!("../../../web/vendor/uPlot.min.css")),
         ("app.css", include_str!("../../../web/app.css")),

@@ -74,7 +74,7 @@ pub fn run(run: &RunOptions, options: &ChaosOptions) -> anyhow::Result<ExitCode>
     let scratch = ScratchDir::new("chaos");
     let dir = options.to.clone().unwrap_or_else(|| scratch.0.clone());
     let dir = std::path::absolute(dir)?;
-    std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    quorum_cluster::private::create_dir(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
     // Another run may be using the default ports.
     config.cluster = make_loopback_cluster(&config.cluster);
     config.run.mirror = String::new();

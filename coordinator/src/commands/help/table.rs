@@ -219,7 +219,7 @@ const COMMANDS: &[Usage] = &[
     },
     Usage {
         path: "compare",
-        shown: &["data question schema locale pages split-pages set progress", SAMPLING, SERVERS],
+        shown: &["data question schema locale pages split-pages set progress insecure", SAMPLING, SERVERS],
         unlisted: &["model config recipe test short-answers"],
         example: "compare runs/mine --data held-out.jsonl",
     },

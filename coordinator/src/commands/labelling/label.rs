@@ -83,9 +83,9 @@ struct LabelReport {
 pub(crate) fn run(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<()> {
     let job = LabelJob::prepare(run, options)?;
     stages::plan(list_stages(&job.inputs.config));
-    join_lines::announce_early(&job.inputs.config, None, run)?;
     let work = job.setup.work.clone();
     let lock = work_dir::claim(&work, "label", |_| false)?;
+    join_lines::announce_early(&job.inputs.config, &join_lines::identify_work(&work)?, None, run)?;
     let own_options = options.clone();
     let report = run_interruptibly(move || job.run(&own_options));
 

@@ -19,9 +19,9 @@ mod request;
 mod stored;
 
 use crate::show::stages;
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use job::{EndpointJob, Question};
-use quorum_chat::{Chat, ChatSettings, Fields, is_loopback};
+use quorum_chat::{Chat, ChatSettings, Fields, check_encryption, is_loopback};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::fusion::voter::{endpoint, extra_body, host};
@@ -46,10 +46,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     pub fn new(url: &str, model: &str, config: &RunConfig) -> anyhow::Result<Self> {
         ensure!(reqwest::Url::parse(url).is_ok(), "--voter {url}: this is no URL; give https://HOST/v1#MODEL");
-        ensure!(
-            url.starts_with("https://") || is_loopback(url) || config.cluster.insecure,
-            "--voter {url}: images and key would travel unencrypted; use https, or give --insecure"
-        );
+        check_encryption(url, config.cluster.insecure).map_err(|reason| anyhow!("--voter {url}: {reason}"))?;
 
         let extra = extra_body(config).map_err(anyhow::Error::msg)?;
         let settings = ChatSettings {

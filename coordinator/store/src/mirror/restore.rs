@@ -32,6 +32,7 @@ pub(super) async fn from(store: &Store, dir: &Path) -> Result<u64, MirrorError> 
     for name in manifests {
         let arriving = dir.join(ARRIVING);
         let _ = std::fs::remove_dir_all(&arriving);
+        quorum_cluster::private::create_dir(dir).map_err(|e| local_error(dir, e.to_string()))?;
         std::fs::create_dir_all(&arriving).map_err(|e| local_error(&arriving, e.to_string()))?;
         match fetch(store, name, &arriving).await {
             Ok(manifest) => {

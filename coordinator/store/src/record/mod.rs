@@ -6,6 +6,7 @@ mod field_metrics;
 pub mod hook;
 pub mod images;
 pub mod lines;
+pub mod shared;
 pub mod skipped;
 pub mod step_metrics;
 pub mod tensorboard;

@@ -3,9 +3,10 @@
 //!
 //! To upload a run from W&B's offline mode, finish it first, and then use `wandb sync RUN_DIR/wandb/offline-run-*`.
 
+use super::shared::share_settings;
 use quorum_cluster::logging::notify;
 use quorum_cluster::process::{Child, python};
-use quorum_core::config::{self, RunConfig};
+use quorum_core::config::RunConfig;
 use quorum_labels::program::last_line;
 use serde_json::{Map, Value, json};
 use std::fs::OpenOptions;
@@ -77,7 +78,7 @@ impl Trackers {
 
 /// The first line of a tracker's input. It has the settings that a report may publish.
 fn describe_run(config: &RunConfig, run_id: &str) -> Value {
-    let table = config::to_table(&config.published()).unwrap_or_default();
+    let table = share_settings(config);
     let mut settings = Map::new();
     flatten("", serde_json::to_value(table).unwrap_or_default(), &mut settings);
     json!({"run_id": run_id, "project": config.run.project, "name": config.run.name, "settings": settings})

@@ -44,6 +44,7 @@ use crate::ledger::moments::reached;
 use crate::ledger::{CheckpointRow, Ledger, StepRow};
 use crate::rundir::error::io_error;
 use crate::rundir::owner::{Denied, Owner, Ownership, Pace};
+use quorum_cluster::private;
 use quorum_labels::evaluate::Evaluation;
 use serde_json::{Map, Value};
 use std::fs::{self, File, OpenOptions};
@@ -62,12 +63,12 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    /// Creates a run directory, cleaning up after any interrupted start.
+    /// Creates a run directory that other accounts cannot enter, cleaning up after any interrupted start.
     ///
     /// # Errors
     /// It holds a run already, is locked, or cannot be written.
     pub fn create(path: &Path) -> Result<Self, RunDirError> {
-        fs::create_dir_all(path).map_err(io_error(path, "make the run directory"))?;
+        private::create_dir(path).map_err(io_error(path, "make the run directory"))?;
         reached();
         let dir = Self::lock(path)?;
         if dir.ledger().exists() {
@@ -109,6 +110,8 @@ impl RunDir {
                 return Err(RunDirError::NoRun { path: path.to_path_buf(), missing });
             }
         }
+        // An earlier release or a copy may have left it open.
+        private::create_dir(path).map_err(io_error(path, "close to other accounts"))?;
         let dir = Self::lock(path)?;
         dir.folders()?;
         Ok(dir)

@@ -1,6 +1,7 @@
 //! Callers with a valid certificate and token: roles, revocation, token rotation and limits.
 
 use super::{Fate, TlsFixture, call, fake, rpcs, text};
+use crate::wire::get_as;
 use quorum_cluster::certificate::Revoked;
 use quorum_cluster::member::{Link, LinkOptions};
 use quorum_proto::v1::{self, Role};
@@ -40,6 +41,46 @@ async fn each_role_makes_its_own_calls_alone() {
             assert_eq!(call(channel.clone(), &path, Some(&fixture.token)).await, expected, "{side}: {path}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_without_a_role_is_a_viewers() {
+    let fixture = TlsFixture::with(&[]);
+    let channel = fixture.channel(Some(fixture.other.issue("printer.example", 1)), "localhost");
+    for path in rpcs(&["Cluster", "Rollout", "Learner"]) {
+        let expected = if path.ends_with("/Status") { Fate::Answered } else { Fate::OtherRole };
+        assert_eq!(call(channel.clone(), &path, Some(&fixture.token)).await, expected, "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_machine_loses_the_dashboard_although_it_has_the_token_and_members_hear_of_it() {
+    let fixture = TlsFixture::new("127.0.0.1:0", "0.0.0.0:0");
+    let address = format!("127.0.0.1:{}", TlsFixture::port(&fixture.coordinator.http));
+    let ca = text(fixture.certs.join("member/ca.pem"));
+    let ask = async |side: Option<&str>, path: &str| {
+        let identity = side.map(|side| fixture.pair(side));
+        let bearer = format!("authorization: Bearer {}\r\n", fixture.token);
+        get_as(identity.as_ref(), &address, "localhost", &ca, path, bearer).await.unwrap().0
+    };
+    assert_eq!(ask(Some("worker-a"), "/").await, 200);
+    assert_eq!(ask(None, "/").await, 200);
+
+    let list = fixture.certs.join("coordinator/revoked.pem");
+    std::fs::write(&list, fixture.pair("worker-a").0).unwrap();
+    tokio::time::sleep(READ_AGAIN).await;
+    assert_eq!(ask(Some("worker-a"), "/").await, 403);
+    assert_eq!(ask(None, "/").await, 401);
+    assert_eq!(ask(Some("viewer"), "/").await, 200);
+    assert_eq!(ask(None, "/metrics/all").await, 200, "Prometheus has only the token");
+
+    let mut member = link(&fixture, "worker-b").cluster();
+    let joined = member.join(fake::join(Role::RolloutWorker, "b")).await.unwrap().into_inner();
+    let heartbeat = v1::HeartbeatRequest { caller: Some(fake::caller(&joined, "b")), ..Default::default() };
+    let keys = Revoked::read(&list).unwrap().list_keys();
+    assert_eq!(keys.len(), 1);
+    assert_eq!(member.heartbeat(heartbeat).await.unwrap().into_inner().revoked_keys, keys);
+    assert_eq!(joined.revoked_keys, keys);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@ use crate::fake;
 use crate::wire;
 
 use fake::coordinator::Coordinator;
+use quorum_cluster::certificate::Revoked;
 use quorum_cluster::member::{LinkOptions, PageOptions, start_metrics};
 use quorum_cluster::tls::MEMBER_NAME;
 use std::error::Error;
@@ -223,6 +224,12 @@ async fn pages_beyond_loopback_want_tls_and_the_token_except_for_probes() {
         assert!(get(address, "elsewhere", &ca, "/metrics", bearer.clone()).await.is_err(), "the name is checked");
         assert!(get(address, name, &fixture.other.ca, "/metrics", bearer.clone()).await.is_err(), "and the authority");
     }
+    // A member's page refuses what its coordinator has revoked.
+    let revoked = fixture.pair("worker-a");
+    let scrape = || wire::get_as(Some(&revoked), &announced, MEMBER_NAME, &ca, "/metrics", bearer.clone());
+    assert_eq!(scrape().await.unwrap().0, 200);
+    Revoked::learn(&Revoked::read(&fixture.certs.join("worker-a/cert.pem")).unwrap().list_keys());
+    assert_eq!(scrape().await.unwrap().0, 403);
     // A browser sends the token once in the URL, and then as a cookie.
     let ask = |path: String, more: String| get(&local, "localhost", &ca, path, more);
     assert_eq!(ask("/sd?token=nonsense".into(), String::new()).await.unwrap().0, 401);

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -31,9 +31,14 @@ impl Authority {
         Self { ca, issuer: Issuer::new(params, key) }
     }
 
-    /// Certificate and key of a client; the certificate expires `days` from now.
+    /// Certificate and key of a member; the certificate expires `days` from now.
     pub fn client(&self, days: i32) -> (String, String) {
-        let mut params = CertificateParams::new(["member".to_owned()]).unwrap();
+        self.issue(quorum_cluster::tls::MEMBER_NAME, days)
+    }
+
+    /// As [`Self::client`], with this DNS name.
+    pub fn issue(&self, name: &str, days: i32) -> (String, String) {
+        let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let now = date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         params.not_before = now - DAY * 10;
@@ -69,14 +74,32 @@ pub async fn get(
     path: impl AsRef<str>,
     more: String,
 ) -> std::io::Result<(u16, String)> {
+    get_as(None, address, name, ca, path, more).await
+}
+
+/// As [`get`], with this certificate and key.
+pub async fn get_as(
+    identity: Option<&(String, String)>,
+    address: &str,
+    name: &str,
+    ca: &str,
+    path: impl AsRef<str>,
+    more: String,
+) -> std::io::Result<(u16, String)> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
     #[allow(deprecated, reason = "ring, as in the processes under test")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+        .with_root_certificates(roots);
+    let config = match identity {
+        Some((cert, key)) => {
+            let chain = vec![CertificateDer::from_pem_slice(cert.as_bytes()).unwrap()];
+            config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap()).unwrap()
+        }
+        None => config.with_no_client_auth(),
+    };
     let stream = TcpStream::connect(address).await?;
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;

@@ -113,3 +113,32 @@ async fn a_voters_weights_do_not_go_into_the_students_server() {
     assert!(fake.inside().submissions[0].group.is_some());
     assert!(stub.inside().loaded.is_empty());
 }
+
+/// A run that trains all but the vision encoder.
+async fn start_run_with_frozen_part() -> (Fake, Running) {
+    let (fake, running) = coordinator(1, [0]).await;
+    support::freeze(&fake);
+    fake.inside().complete = true;
+    (fake, running)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_server_that_refuses_frozen_parts_is_told_how_to_take_them() {
+    let stub = Stub::new(Vllm, checkpoint());
+    stub.inside().faults.push_back(Fault::ReloadsDirectly);
+    let (_fake, running) = start_run_with_frozen_part().await;
+    let error = run(options(&running, &["--engine-url", &stub.serve().await]), Stop::default()).await.unwrap_err();
+    assert!(error.to_string().contains("VLLM_RELOAD_MODE=layerwise"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_server_is_launched_to_take_frozen_parts() {
+    let scratch = tempfile::tempdir().unwrap();
+    let seen = scratch.path().join("mode");
+    let launch = format!("echo $VLLM_RELOAD_MODE > {}", seen.display());
+    let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_fake, running) = start_run_with_frozen_part().await;
+    let flags = ["--engine-url", &format!("http://{unused}"), "--engine-launch", &launch];
+    run(options(&running, &flags), Stop::default()).await.unwrap_err();
+    assert_eq!(std::fs::read_to_string(seen).unwrap(), "layerwise\n");
+}

@@ -31,6 +31,7 @@ pub struct FakeState {
     /// Top-ups that found no lease.
     pub in_vain: usize,
     pub cancelled: Vec<u64>,
+    pub revoked_keys: Vec<bytes::Bytes>,
     /// Flips a bit in the first chunk of that many weight transfers.
     pub damage: u32,
     pub joins: Vec<v1::JoinRequest>,
@@ -229,6 +230,7 @@ impl Cluster for Fake {
             cancelled_leases: inside.cancelled.clone(),
             stop: inside.stopped,
             rank_lost: false,
+            revoked_keys: inside.revoked_keys.clone(),
             reason: "enough".into(),
         }))
     }

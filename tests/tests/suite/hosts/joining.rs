@@ -70,6 +70,25 @@ fn a_member_with_the_wrong_credentials_is_refused_at_once_in_plain_words() {
 }
 
 #[test]
+fn a_secret_opens_its_own_run_even_after_a_resume_and_no_later_one() {
+    let site = Site::new();
+    let first = site.start(&mut site.make_training());
+    let line = site.read_line("rollout-worker");
+    first.kill();
+    std::fs::remove_file(site.locate_join_file()).unwrap();
+    let resumed = site.resume("run");
+    resumed.wait_for("the join lines", LIMIT, |_| site.locate_join_file().exists().then_some(()));
+    assert_eq!(site.read_line("rollout-worker"), line);
+    resumed.kill();
+
+    std::fs::remove_dir_all(site.path("run")).unwrap();
+    let _next = site.start(&mut site.make_training());
+    let mut worker = site.run_line("worker", &line);
+    assert!(!worker.status(AT_ONCE).success());
+    assert!(worker.log().contains("belongs to another run"), "{}", worker.log());
+}
+
+#[test]
 fn a_worker_cannot_take_the_learners_name() {
     let site = Site::new();
     let coordinator = site.start(&mut site.make_training());

@@ -46,14 +46,14 @@ enum JudgementSource {
 
 impl JudgementSource {
     /// Validates the source before any model answers.
-    fn new(options: &CompareOptions, sides: &Sides) -> anyhow::Result<Self> {
+    fn new(options: &CompareOptions, sides: &Sides, insecure: bool) -> anyhow::Result<Self> {
         if let Some(path) = &options.csv {
             return Ok(Self::Sheet(Sheet::new(path, &sides.inputs())?));
         }
         if let Some(url) = &options.judge_url
             && let Some(model) = &options.judge_model
         {
-            let judge = Judge::connect(url, model.clone(), options.judge_calls)?;
+            let judge = Judge::connect(url, model.clone(), options.judge_calls, insecure)?;
             return Ok(Self::Model(Box::new(judge)));
         }
         if options.by_labels {
@@ -91,7 +91,7 @@ pub(crate) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<
     let sides = Sides::open(run, options)?;
     let _lock = lock_comparisons(&options.run_dir)?;
     Comparisons::read(&options.run_dir).context("remove the damaged file; no judgement is lost with it")?;
-    let source = JudgementSource::new(options, &sides)?;
+    let source = JudgementSource::new(options, &sides, run.insecure)?;
     let check = sides.request_check(run, options.workers)?;
 
     let mut planned = vec![Stage::StartAnswers];

@@ -86,7 +86,7 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
         scorer.score(other);
     }
     let categories = options.by.as_deref().map(|column| read_categories(&config, column)).transpose()?;
-    let judge = Judge::from_options(&options.judge)?;
+    let judge = Judge::from_options(&options.judge, run.insecure || config.cluster.insecure)?;
 
     let (name, config) = queried.prepare_weights(config, &scratch.0)?;
     let dir = scratch.0.join("run");

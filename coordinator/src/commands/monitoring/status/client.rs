@@ -5,11 +5,10 @@ use crate::runs::runtime::start_single_threaded_runtime;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::member::{Credentials, Link, LinkOptions};
-use quorum_cluster::secret::SecretRole;
 use quorum_core::drift::Drift;
 use quorum_labels::outcome::Outcome;
 use quorum_proto::v1::StatusRequest;
-use quorum_server::authority::{locate_folder, locate_secret};
+use quorum_server::authority::Authority;
 use quorum_store::rundir::{ENDPOINTS, LEDGER, REPORT, RunDir};
 use reqwest::StatusCode;
 use reqwest::blocking::ClientBuilder;
@@ -55,7 +54,7 @@ pub(super) fn fetch_status(options: &StatusOptions) -> anyhow::Result<Value> {
     match (&options.coordinator, &options.run_dir) {
         (Some(url), _) if options.http.is_none() => fetch_over_grpc(&options.credentials.link(url.clone())),
         (_, Some(dir)) => fetch_by_run_dir(dir, options),
-        _ => fetch_over_http(options.http.as_deref().unwrap_or(DEFAULT_ADDRESS)),
+        _ => fetch_over_http(options.http.as_deref().unwrap_or(DEFAULT_ADDRESS), &options.credentials),
     }
 }
 
@@ -79,9 +78,9 @@ fn fetch_by_run_dir(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value
     if let Some(url) = tls_url {
         let mut link = options.credentials.link(url.to_owned());
         if endpoints["uses_secrets"] == true && !link.has_secret() {
-            let own_secret = locate_secret(&locate_folder()?, SecretRole::Viewer);
-            ensure!(own_secret.is_file(), "the run needs a secret: set QUORUM_SECRET to one from its join lines");
-            link.secret_file = Some(own_secret);
+            let missing = "the run needs a secret: set QUORUM_SECRET to one from its join lines";
+            let authority = Authority::find()?.context(missing)?;
+            link.secret = Some(authority.derive_secrets(text("secrets_id").context(missing)?).viewer);
         }
         if link.has_secret() || link.tls_ca.is_some() {
             return fetch_over_grpc(&link);
@@ -89,7 +88,7 @@ fn fetch_by_run_dir(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value
     }
 
     let http = text("http").ok_or_else(|| anyhow!("{} names no HTTP address", dir.join(ENDPOINTS).display()))?;
-    let answer = request_status(http);
+    let answer = request_status(http, &options.credentials);
     if answer.is_err() && tls_url.is_none() && dir.join(REPORT).is_file() {
         bail!(describe_finished_run(dir));
     }
@@ -109,8 +108,8 @@ fn fetch_by_run_dir(dir: &Path, options: &StatusOptions) -> anyhow::Result<Value
     parse_status(&body, http)
 }
 
-fn fetch_over_http(http: &str) -> anyhow::Result<Value> {
-    let body = request_status(http).with_context(|| {
+fn fetch_over_http(http: &str, credentials: &Credentials) -> anyhow::Result<Value> {
+    let body = request_status(http, credentials).with_context(|| {
         format!("no coordinator answers at {http}; give its run directory, or its HTTP address with --http")
     })?;
     parse_status(&body, http)
@@ -188,12 +187,25 @@ fn explain_missing_endpoints(dir: &Path) -> anyhow::Error {
     }
 }
 
-fn request_status(address: &str) -> anyhow::Result<String> {
+fn request_status(address: &str, credentials: &Credentials) -> anyhow::Result<String> {
     ensure!(!address.contains('/') && address.contains(':'), "invalid socket address; give HOST:PORT");
     let builder = quorum_cluster::http::plain_client().no_proxy().redirect(Policy::none());
     let client = ClientBuilder::from(builder).timeout(TIMEOUT).build()?;
-    let request = client.get(format!("http://{address}/status")).header("accept", "application/json");
-    let response = request.send().map_err(explain_failure)?;
+    let url = format!("http://{address}/status");
+    let request = || client.get(&url).header("accept", "application/json");
+    let mut response = request().send().map_err(explain_failure)?;
+    // Credentials go out only if they are asked for, and never in plain text to another machine.
+    if response.status() == StatusCode::UNAUTHORIZED
+        && quorum_chat::is_loopback(&url)
+        && let Some(token) = credentials.link(url.clone()).read_token()?
+        && let Some(header) = token.header()
+    {
+        response = request().header("authorization", header.as_bytes()).send().map_err(explain_failure)?;
+    }
+    ensure!(
+        response.status() != StatusCode::UNAUTHORIZED,
+        "the run is private: ask under the account that started it, or give its secret or token"
+    );
     ensure!(response.status() == StatusCode::OK, "it says: {:?} {}", response.version(), response.status());
 
     let mut body = String::new();

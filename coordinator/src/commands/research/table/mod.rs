@@ -46,7 +46,7 @@ pub fn run(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
 
     let (digests, inputs) = InputDigests::read(&spec)?;
     let runner = CellRunner { spec: &spec, digests, subruns, only_read: options.only_read };
-    std::fs::create_dir_all(&spec.out).with_context(|| format!("cannot make {}", spec.out.display()))?;
+    quorum_cluster::private::create_dir(&spec.out).with_context(|| format!("cannot make {}", spec.out.display()))?;
     let outputs = TableOutputs::new(&spec.out, &inputs.files([file]).files(&spec.config))?;
 
     let evaluation_sets: Vec<&Data> = spec.evaluation_sets().collect();

@@ -100,7 +100,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         drop(sockets);
         announce_dashboard(&prepared.material.config);
         let run_dir = Some(prepared.dir.path()).filter(|_| options.workers == 0);
-        join_lines::announce_early(&prepared.material.config, run_dir, options)?;
+        join_lines::announce_early(&prepared.material.config, &prepared.run_id, run_dir, options)?;
         prepared = match missing.collect(options, prepared, &replay_sources, voters, &mut preemption).await? {
             ControlFlow::Continue(prepared) => prepared,
             ControlFlow::Break(exit_code) => return Ok(exit_code),

@@ -50,6 +50,8 @@ pub enum Fault {
     Dies,
     /// The weights do not fit the server's model.
     OtherShape,
+    /// The server takes only updates that hold the whole model, as vLLM 0.36 does by default.
+    ReloadsDirectly,
 }
 
 pub struct StubState {
@@ -310,6 +312,10 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
         "/update_weight_version" => stub.label(&body["new_version"]),
         "/collective_rpc" if stub.meets(Fault::OtherShape) => {
             return (StatusCode::INTERNAL_SERVER_ERROR, "size mismatch").into_response();
+        }
+        "/collective_rpc" if stub.meets(Fault::ReloadsDirectly) => {
+            let message = "direct reload: the update did not load 9 parameters cold start loaded";
+            return (StatusCode::INTERNAL_SERVER_ERROR, Json(json!({"error": {"message": message}}))).into_response();
         }
         "/collective_rpc" if body["method"] == "reload_weights" => stub.read(&body["kwargs"]["weights_path"]),
         "/get_world_size" => return Json(json!({"world_size": 1})).into_response(),

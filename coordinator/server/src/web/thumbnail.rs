@@ -1,0 +1,31 @@
+//! Small copies of images for a report. They are encoded from the pixels, so nothing else of the file survives.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use image::codecs::jpeg::JpegEncoder;
+use image::codecs::png::PngEncoder;
+use image::{DynamicImage, ImageResult};
+use quorum_data::decode::{Limits, decode};
+
+/// The longer side of a thumbnail, in pixels.
+const LONGEST_SIDE: u32 = 512;
+const JPEG_QUALITY: u8 = 80;
+
+/// The image as the model saw it, which is upright, as a `data:` URL. `None` if it cannot be decoded.
+pub(super) fn make_thumbnail(bytes: &[u8], limits: &Limits) -> Option<String> {
+    let mut image = DynamicImage::from(decode(bytes, limits).ok()?);
+    if image.width().max(image.height()) > LONGEST_SIDE {
+        image = image.thumbnail(LONGEST_SIDE, LONGEST_SIDE);
+    }
+    encode_smaller(&image).ok()
+}
+
+/// PNG is smaller for drawings and tiny images, and JPEG for photographs.
+fn encode_smaller(image: &DynamicImage) -> ImageResult<String> {
+    let mut png = Vec::new();
+    image.write_with_encoder(PngEncoder::new(&mut png))?;
+    let mut jpeg = Vec::new();
+    image.write_with_encoder(JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY))?;
+    let (format, bytes) = if png.len() <= jpeg.len() { ("png", png) } else { ("jpeg", jpeg) };
+    Ok(format!("data:image/{format};base64,{}", STANDARD.encode(bytes)))
+}
