@@ -118,8 +118,10 @@ pub fn label_in_parts<A: Borrow<TeacherAnswer>, E: From<NoSuchTask>>(
             (_, fusion) => all_weights = fusion,
         }
     }
+    let conflicts = known.as_mut().map(|known| std::mem::take(&mut known.warnings)).unwrap_or_default();
     let known = known.map(|known| known.finish(all_weights.as_mut()));
-    let notes = changes.describe(all_weights.as_ref());
+    let mut notes = changes.describe(all_weights.as_ref());
+    notes.extend(conflicts);
     Ok(Labelled { lessons: Vec::new(), fusion: all_weights, known, notes })
 }
 

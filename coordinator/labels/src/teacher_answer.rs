@@ -50,6 +50,9 @@ pub struct FinalLabel {
     pub confidence: f32,
     /// Whether a person labelled this very row.
     pub by_person: bool,
+    /// The values between which a person has yet to choose, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflict: Option<String>,
 }
 
 /// One voter's answers to one row.

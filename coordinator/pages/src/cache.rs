@@ -81,6 +81,15 @@ impl DocumentCache {
         durable::write(&self.dir.join("count"), pages.to_string().as_bytes())
     }
 
+    /// Empty if the document has no digest of its look.
+    pub fn read_look(&self) -> Option<String> {
+        fs::read_to_string(self.dir.join("look")).ok()
+    }
+
+    pub fn write_look(&self, look: &str) -> io::Result<()> {
+        durable::write(&self.dir.join("look"), look.as_bytes())
+    }
+
     pub fn read_unclear_fields(&self) -> Vec<UnclearField> {
         read_list(&self.dir.join("fields"))
     }

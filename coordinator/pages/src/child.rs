@@ -44,6 +44,10 @@ fn render_pages(job: &Job, mut document: impl Document) -> io::Result<()> {
         job.cache.write_unclear_fields(&list_unclear_fields(&document, page_count))?;
         job.cache.write_count(page_count)?;
     }
+    if job.task == Task::Nothing && job.cache.read_look().is_none() {
+        renew_limits();
+        job.cache.write_look(&document.hash_look().unwrap_or_default())?;
+    }
     // The parent reports a selection that does not fit.
     for page in job.select_pages(page_count).unwrap_or_default() {
         let index = page as usize - 1;

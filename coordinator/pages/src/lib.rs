@@ -40,6 +40,7 @@ mod words;
 
 #[doc(hidden)]
 pub use child::render_if_asked;
+pub use parent::read_look;
 #[doc(hidden)]
 pub use parent::read_words;
 #[doc(hidden)]
@@ -57,6 +58,11 @@ pub fn install() {
 /// An open file in one of the formats.
 trait Document {
     fn count_pages(&self) -> usize;
+
+    /// A digest of what its pages show, if that differs from one of the whole file.
+    fn hash_look(&self) -> Option<String> {
+        None
+    }
 
     /// Renders the page with this index, from 0, or says why it cannot be rendered whole.
     fn render(&mut self, index: usize, max_pixels: u64) -> Result<image::DynamicImage, String>;

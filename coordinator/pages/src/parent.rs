@@ -79,17 +79,7 @@ pub(crate) fn inspect(request: &PageRequest) -> Result<Inspection, String> {
 /// The words of a PDF's page. They are only a help, so there are none if anything fails.
 pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
     let Some((document, page)) = image.locate_page() else { return Vec::new() };
-    // The words are the same under all rules.
-    let request = PageRequest {
-        bytes: &[],
-        hash: &document.hash(),
-        selection: &PageSelection::only(page),
-        max_pages: 1,
-        max_pixels,
-        is_strict: true,
-        renders_more: true,
-    };
-    let Ok(job) = Job::new(&request, Task::ListWords) else { return Vec::new() };
+    let Ok(job) = make_reading_job(document, page, max_pixels, Task::ListWords) else { return Vec::new() };
     if let Some(words) = job.cache.read_words(page) {
         return words;
     }
@@ -99,6 +89,31 @@ pub fn read_words(image: &ImageBytes, max_pixels: u64) -> Vec<Word> {
         _ = job.cache.write_words(page, &[]);
     }
     job.cache.read_words(page).unwrap_or_default()
+}
+
+/// A digest of what the pages of this page's PDF show, which its title and its encryption do not change.
+pub fn read_look(image: &ImageBytes, max_pixels: u64) -> Option<String> {
+    let (document, page) = image.locate_page()?;
+    let job = make_reading_job(document, page, max_pixels, Task::Nothing).ok()?;
+    if job.cache.read_look().is_none() && !run_child(&job, &document.load().ok()?).ok()?.success() {
+        // A document that takes too long is not tried again.
+        _ = job.cache.write_look("");
+    }
+    job.cache.read_look().filter(|look| !look.is_empty())
+}
+
+/// A job whose result is the same under all rules.
+fn make_reading_job(document: &ImageBytes, page: u32, max_pixels: u64, task: Task) -> io::Result<Job> {
+    let request = PageRequest {
+        bytes: &[],
+        hash: &document.hash(),
+        selection: &PageSelection::only(page),
+        max_pages: 1,
+        max_pixels,
+        is_strict: true,
+        renders_more: true,
+    };
+    Job::new(&request, task)
 }
 
 fn explain_io(error: io::Error) -> String {

@@ -1,11 +1,11 @@
 //! Where labels go. The name decides between a table, Label Studio's tasks and class folders.
 
 use super::rows::LabelTable;
+use super::workbook_size::WorkbookSize;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::config::DataSection;
 use quorum_core::text::count;
-use quorum_data::Dataset;
 use quorum_data::schema::Schema;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::NONE_OF_THESE;
@@ -37,8 +37,12 @@ impl Destination {
     }
 
     /// Refuses data that it cannot hold, before any model answers.
-    pub fn check(&self, data: &Dataset) -> anyhow::Result<()> {
+    pub fn check(&self, inputs: &RunInputs) -> anyhow::Result<()> {
+        let data = inputs.train();
         match self {
+            Self::Table(file) if file.is_workbook() => {
+                WorkbookSize::foresee(inputs).check("write CSV, as with --to labels.csv").context("--to")
+            }
             Self::Table(_) => Ok(()),
             Self::LabelStudio(tasks) => tasks.check(data),
             Self::Folders(folders) => folders.check(data),
@@ -79,6 +83,13 @@ impl Destination {
         let lists = lists.map(|places| format!("; {places}")).unwrap_or_default();
         format!("wrote {written} to {}, {}{lists}", path.display(), table.credit())
     }
+}
+
+/// As [`Destination::check`], for an output that exists and may grow.
+pub(crate) fn check_workbook(path: &Path, inputs: &RunInputs) -> anyhow::Result<()> {
+    let is_workbook = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("xlsx"));
+    let remedy = format!("write CSV, as with --known-labels {} --to labels.csv", quorum_core::shell::path(path));
+    if is_workbook { WorkbookSize::foresee(inputs).check(&remedy).context("--to") } else { Ok(()) }
 }
 
 fn write_class_folders(folders: &ClassFolders, inputs: &RunInputs, table: &LabelTable) -> anyhow::Result<()> {

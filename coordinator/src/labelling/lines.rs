@@ -7,7 +7,8 @@ use quorum_labels::fusion::Fusion;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_preflight::prepare::labels_file::{
-    Cells, NO_ANSWER_FITS, field_columns, join_cells, name_runner_up_column, runner_up_columns, show_runner_up,
+    Cells, NO_ANSWER_FITS, field_columns, join_cells, name_runner_up_column, note_conflicts, runner_up_columns,
+    show_runner_up,
 };
 use serde_json::{Map, Value};
 
@@ -78,6 +79,8 @@ impl<'a> LineFormat<'a> {
         if let Some(error) = input.error {
             line.insert("error".into(), error.into());
         }
+        let error = note_conflicts(line.get("error").and_then(Value::as_str), cells.iter().map(|cell| &cell.cells));
+        line.insert("error".into(), error.into());
         self.columns.iter().map(|(name, _)| line.get_mut(name).map(Value::take).unwrap_or_default()).collect()
     }
 
@@ -135,7 +138,7 @@ impl<'a> LineFormat<'a> {
 }
 
 /// The columns of a file without a schema.
-fn list_plain_columns(voters: &[String], has_ids: bool) -> Vec<(String, ColumnType)> {
+pub(super) fn list_plain_columns(voters: &[String], has_ids: bool) -> Vec<(String, ColumnType)> {
     let text = |name: &str| (name.to_owned(), ColumnType::Text);
     let mut columns = vec![("row".to_owned(), ColumnType::Whole)];
     columns.extend(["id", "image", "question", "label"].map(text));

@@ -2,6 +2,7 @@
 
 pub(crate) mod by_field;
 pub(crate) mod destination;
+pub(crate) mod earlier_files;
 pub(crate) mod exported;
 pub(crate) mod fingerprint;
 mod lines;
@@ -10,3 +11,4 @@ pub(crate) mod rows;
 pub(crate) mod rules;
 pub(crate) mod run_dir;
 pub(crate) mod update;
+mod workbook_size;

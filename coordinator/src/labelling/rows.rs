@@ -1,8 +1,10 @@
 //! The rows and columns of a new labels' file.
 
 use super::lines::{LabelledCell, LineFormat};
+use super::workbook_size::WorkbookSize;
 use crate::answers::rows::list_input_rows;
 use anyhow::Context;
+use quorum_core::shell;
 use quorum_data::Dataset;
 use quorum_data::schema::{InputRow, ItemProvenance, ItemShares, SchemaField};
 use quorum_labels::fusion::Fusion;
@@ -28,6 +30,7 @@ struct ListCell {
 
 pub(crate) struct LabelTable<'a> {
     data: &'a Dataset,
+    run_dir: &'a str,
     /// The listed answers, each with its synonyms.
     choices: &'a [Vec<String>],
     format: LineFormat<'a>,
@@ -60,6 +63,7 @@ impl<'a> LabelTable<'a> {
         let format = LineFormat::new(inputs, fusion.context("there are no voters")?, wants_runner_ups);
         let mut table = Self {
             data,
+            run_dir: &inputs.config.run.dir,
             choices: &inputs.config.data.choices,
             format,
             lines: Vec::new(),
@@ -134,6 +138,11 @@ impl<'a> LabelTable<'a> {
     }
 
     pub fn write(&self, output: &DocumentTable) -> anyhow::Result<()> {
+        if output.is_workbook() {
+            let columns = Vec::from_iter(self.format.columns.iter().map(|(name, _)| name.as_str()));
+            let size = WorkbookSize::measure(&self.lines, &columns, self.data.schema(), self.credit());
+            size.check(&format!("write CSV with `quorum export {} --to labels.csv`", shell::word(self.run_dir)))?;
+        }
         let find_marks = |line: usize, field: &SchemaField| {
             let list = &self.lists[&(line, field.name.clone())];
             let cells = &self.cells[list.index];

@@ -1,55 +1,61 @@
 //! Keeps a labels' file and its run's review in step. A person's edits reach the journal before the file is replaced.
 
+use super::earlier_files::EarlierFiles;
 use super::rows::LabelTable;
 use super::rules::warn_of_older_rules;
 use quorum_cluster::logging::notify;
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::KnownLabel;
+use quorum_labels::known::{KnownLabel, warn_of_conflict};
 use quorum_labels::pool::Labelled;
 use quorum_output::Inputs;
 use quorum_output::documents::DocumentTable;
 use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
-use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions};
+use quorum_preflight::prepare::labels_file::{Edits, LabelsFile, Revisions};
 use quorum_preflight::prepare::stored_run::StoredRun;
 use quorum_store::rundir::LEDGER;
 use std::path::Path;
 
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum UpdateWhen {
-    Always,
-    IfEdited,
-}
-
-/// Reads the corrections in the run's labels' file, and writes the labels that follow from all decisions into it.
-pub(crate) fn update_file(opened: &mut Reopened, when: UpdateWhen) -> anyhow::Result<()> {
-    let Some(mut file) = LabelsFile::open(&opened.run)? else {
-        if when == UpdateWhen::Always
-            && let Some(path) = opened.run.labels_file()
-        {
-            write_missing_file(opened, &path)?;
-        }
-        return Ok(());
-    };
-
+/// Merges the corrections in the run's labels' file into its review. The file stays as it is, since it may be open.
+pub(crate) fn take_up_edits(opened: &Reopened) -> anyhow::Result<Option<(LabelsFile, Edits)>> {
+    let Some(mut file) = LabelsFile::open(&opened.run)? else { return Ok(None) };
     let edits = file.edits(&opened.inputs, &opened.rows, &read_current_labels(opened)?.labels)?;
     file.take_up(&edits, &opened.inputs.known_labels)?;
     for note in &edits.notes {
         notify(note);
     }
-    if when == UpdateWhen::IfEdited && edits.labels.is_empty() {
-        return Ok(());
-    }
+    Ok(Some((file, edits)))
+}
 
-    // The labels are read again, because they now include the edits.
+/// Takes up the file's corrections, and writes the labels that follow from all decisions into its lines.
+pub(crate) fn update_file(opened: &mut Reopened) -> anyhow::Result<()> {
+    let Some((file, edits)) = take_up_edits(opened)? else {
+        return opened.run.labels_file().map_or(Ok(()), |path| write_new_file(opened, &path));
+    };
     let labels = read_current_labels(opened)?.labels;
     let labelled = relabel_and_warn(opened, &labels)?;
     Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
 }
 
-/// Computes every row's label from a person's `labels`, and warns if the run's older rules can do harm with them.
+/// Writes the updated file at `path` anew if it lacks rows of its run, as an older copy does.
+pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+    if !Revisions::load(&opened.run)?.lacks_rows(&opened.rows, &opened.run.rows) {
+        return Ok(());
+    }
+    let schema = opened.inputs.train().schema().cloned();
+    let earlier = EarlierFiles::new(path, &opened.run.dir, schema.as_ref());
+    earlier.replace(schema.as_ref(), || write_new_file(opened, path))
+}
+
+/// Computes every row's label from a person's `labels`, and warns of their conflicts and of older rules.
 pub(crate) fn relabel_and_warn(opened: &mut Reopened, labels: &[KnownLabel]) -> anyhow::Result<Labelled> {
     let labelled = opened.relabel(labels)?;
     warn_of_older_rules(&opened.run.config, &labelled);
+    for (row, answer) in &labelled.lessons {
+        let conflict = answer.known.as_ref().and_then(|known| known.conflict.as_ref());
+        if let Some((record, conflict)) = opened.inputs.training_record(*row).zip(conflict) {
+            notify(&warn_of_conflict(record, conflict));
+        }
+    }
     Ok(labelled)
 }
 
@@ -66,7 +72,7 @@ pub(crate) fn load_revisions(dir: &Path, inputs: &RunInputs) -> anyhow::Result<R
     Ok(Revisions::load(&earlier_run)?)
 }
 
-fn write_missing_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+fn write_new_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
     let schema = opened.inputs.train().schema().cloned();
     let output = DocumentTable::new(path, &Inputs::from_config(&opened.inputs.config), schema)?;
     let labels = read_current_labels(opened)?.labels;

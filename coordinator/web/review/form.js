@@ -16,7 +16,7 @@ function createForm({ request, confirm, undo }) {
   const isTouchScreen = () => matchMedia('(pointer: coarse)').matches;
 
   // A draft belongs to a document with the labels that the person had given it before.
-  const identify = (fields) => JSON.stringify(fields.map(({ item, by_person, cell, list }) => [item, by_person && (list?.rows ?? cell?.label)]));
+  const identify = (fields) => JSON.stringify(fields.map(({ item, by_person, cell, list }) => [item, (by_person || list?.has_conflict) && (list?.rows ?? cell?.label), cell?.readings.filter(({ place }) => place)]));
 
   function keepDraft() {
     if (isEdited) drafts.set(identify(parts.map(({ field }) => field)), parts);
@@ -90,9 +90,9 @@ function createForm({ request, confirm, undo }) {
     const cell = Cell.find(control);
     const row = findRow(control);
     $('asked').textContent = cell?.column.question ?? (row ? `${row.tick.title}. Tick it to keep it.` : '');
-    $('readings').replaceChildren(...(cell?.readings ?? []).map(({ label, share }) => element('button',
+    $('readings').replaceChildren(...(cell?.readings ?? []).map(({ label, share, place }) => element('button',
       { type: 'button', tabIndex: -1, ariaPressed: cell.read()?.label === label, onclick: () => cell.choose(label) },
-      element('span', { dir: 'auto' }, cell.name(label)), element('small', {}, share ? percent(share) : ''))));
+      element('span', { dir: 'auto' }, cell.name(label)), element('small', {}, place ?? (share ? percent(share) : '')))));
     pages.mark(cell ?? row?.cells.find(({ control: { value } }) => value));
   }
 

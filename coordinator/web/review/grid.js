@@ -108,7 +108,7 @@ function createGrid({ request, send, openPage, openItem }) {
 
   function decide(chosen, answer) {
     focused = 0;
-    send({ action: 'label_many', items: chosen.map((tile) => tile.item), answer });
+    send({ action: 'label_many', seen: shown.seen, items: chosen.map((tile) => tile.item), answer });
   }
 
   // What a key does in the grid. Space is left to the browser, which clicks the focused tile.

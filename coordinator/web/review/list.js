@@ -8,9 +8,9 @@ function createList(field) {
   // Null while the list has no label, which is not the same as having no rows.
   let rows = null;
 
-  function makeRow({ is_kept, share, cells }) {
-    const tick = element('input', { type: 'checkbox', checked: is_kept, ariaLabel: 'Keep this row', title: `${percent(share)} of the vote has this row` });
-    tick.classList.toggle('disputed', !is_kept);
+  function makeRow({ is_kept, share, only, cells }) {
+    const tick = element('input', { type: 'checkbox', checked: is_kept, ariaLabel: 'Keep this row', title: only ? `This row is only ${only}` : `${percent(share)} of the vote has this row` });
+    tick.classList.toggle('disputed', !is_kept || Boolean(only));
     const row = { tick, addBelow: () => add(rows.indexOf(row) + 1) };
     row.cells = cells.map((voted, index) => Cell.create(columns[index], voted, { field, row, index }));
     const insert = element('button', { type: 'button', tabIndex: -1, title: 'Add a row above', ariaLabel: 'Add a row above', onclick: () => add(rows.indexOf(row)) }, '+↑');
@@ -53,7 +53,7 @@ function createList(field) {
   const listKept = () => rows?.filter((row) => row.tick.checked && !isUnused(row)) ?? null;
 
   // Each of these keeps its own edits, so that looking at a voter's list loses nothing.
-  const own = field.by_person ? [{ name: 'your list', rows: field.list.rows }] : [];
+  const own = field.by_person || field.list.has_conflict ? [{ name: field.list.has_conflict ? 'the conflict' : 'your list', rows: field.list.rows }] : [];
   const versions = [...own, ...others, { name: 'no rows', rows: [] }];
   const describe = ({ name, rows: all }) => `${name} (${all ? all.filter((row) => row.is_kept).length : 'no list'})`;
   const source = element('select', { ariaLabel: `Whose list of ${field.name} to take` },

@@ -3,7 +3,7 @@
   'use strict';
   const { $, image, alone, element, percent, clicked } = Page;
   const client = Page.client('api/review', 'decisions');
-  const request = (action, timeout) => client({ ...action, as_form: true, decisions: state?.decisions }, timeout);
+  const request = (action, timeout) => client({ seen: state?.seen, ...action, as_form: true, decisions: state?.decisions }, timeout);
   const MATCHES = 8;
   // Finishing reads the data again and labels every row.
   const FINISH_MS = 3600000;
@@ -33,9 +33,9 @@
     $('options').replaceChildren(...row.options.map((option, at) => {
       const key = areDigits ? option.answer : String(at + 1);
       const button = element('button', { type: 'button', onclick: clicked(() => label(option.answer)) }, element('kbd', {}, key),
-        element('span', { dir: 'auto' }, option.text), element('small', {}, percent(option.confidence)));
+        element('span', { dir: 'auto' }, option.text), element('small', {}, option.place ?? percent(option.confidence)));
       button.dataset.key = key;
-      if (option.answer === row.answer) {
+      if (option.answer === row.answer && !row.conflicts.length) {
         button.className = 'current';
         button.lastChild.before(element('small', {}, 'current'), element('kbd', {}, 'Enter'));
       }
@@ -56,6 +56,14 @@
     const errors = `${estimate.errors} wrong ${estimate.errors === 1 ? 'label' : 'labels'}`;
     const caveat = estimate.unseen ? ' They do not cover the rows that were added later.' : '';
     $('errors').textContent = `${estimate.drawn} spot checks suggest about ${errors} left (anywhere from ${estimate.interval.join(' to ')}).${caveat}`;
+  }
+
+  // A row or a document with a conflict says so above its values.
+  function showConflicts() {
+    const differences = $('row').hidden ? [] : row.conflicts;
+    $('conflict').hidden = !differences.length;
+    $('choose').textContent = state.is_form ? 'These values disagree. Choose one in each marked cell, then confirm the document.' : 'These labels disagree. Which one is right?';
+    $('differences').replaceChildren(...differences.map((text) => element('li', {}, text)));
   }
 
   // Lists the other labels that the last step changed. Choosing one opens it.
@@ -79,7 +87,7 @@
     $('form').hidden = !state.is_form;
     $('zoom').firstChild.textContent = state.is_form ? 'F2' : '+';
     $('to-grid').firstChild.textContent = state.is_form ? '' : '↓';
-    $('count').textContent = state.checked;
+    $('count').textContent = state.checked + (state.conflicts ? ` · ${state.conflicts} in conflict` : '');
     $('last').textContent = state.last ?? (state.is_form ? 'Confirming saves the document.' : 'Every decision is saved at once.');
     $('row').hidden = !(view === 'picked' || view === 'queue' && findDue());
     if (!isFormShown()) form.close();
@@ -92,6 +100,7 @@
     $(state.is_form ? 'skip-form' : 'skip').lastChild.textContent = view === 'picked' ? 'Leave as it is' : 'Skip';
     $('to-queue').ariaPressed = (view === 'picked' ? back : view) === 'queue';
     $('to-grid').ariaPressed = (view === 'picked' ? back : view) === 'grid';
+    showConflicts();
     showAdvice();
     showChanges();
     if (isFormShown()) form.focus(view === 'picked' && row.item);
@@ -102,20 +111,23 @@
     const reply = await request(action, timeout);
     if (reply.refused) throw form.showRefusal(reply.refused);
     if (Object.keys(action.answers ?? {}).length) form.keepDraft();
+    const conflicts = state?.conflicts;
     state = reply;
-    await show(view === 'picked' ? back : view);
+    // A new conflict is asked about at once, and so are all that keep the review from finishing.
+    const mustAsk = state.conflicts > (action.action === 'finish' ? 0 : conflicts);
+    await show(mustAsk ? 'queue' : view === 'picked' ? back : view);
   }
 
   const leave = (step) => form.mayLeave() && alone(step);
   const send = (action, timeout) => leave(() => post(action, timeout));
   const open = (next, wanted) => leave(() => show(next, wanted));
-  const confirm = () => alone(() => post({ action: 'confirm', item: row.item, answers: form.read(), picked: view === 'picked' }));
-  const decision = (answer) => ({ action: 'label', item: row.item, answer, picked: view === 'picked' });
+  const confirm = () => alone(() => post({ action: 'confirm', item: row.item, seen: row.seen, answers: form.read(), picked: view === 'picked' }));
+  const decision = (answer) => ({ action: 'label', item: row.item, seen: row.seen, answer, picked: view === 'picked' });
   const label = (answer) => send(decision(answer));
   const skip = () => (view === 'picked' ? open(back) : send({ action: state.is_form ? 'confirm' : 'skip', item: row.item, answers: {} }));
   const undo = () => send({ action: 'undo' });
   const finish = () => Page.afterStep(() => state.next_step || send({ action: 'finish' }, FINISH_MS));
-  const accept = () => row.answer !== null && label(row.answer);
+  const accept = () => row.answer !== null && !row.conflicts.length && label(row.answer);
   const pickItem = (item, from) => leave(async () => {
     if (view !== 'picked') back = from;
     await showRow(await request({ action: state.is_form ? 'document' : 'row', item }));

@@ -23,8 +23,6 @@ pub struct CellReading {
     pub cell: String,
     /// `None` for a labels' file, whose copies are told apart by their contents.
     pub file: Option<SavedFile>,
-    /// The number of decisions on the row, once the cell had been read. Only sheets count them.
-    pub decisions: usize,
 }
 
 /// A file as it was saved at one time.
@@ -77,6 +75,11 @@ impl<Written> CellHistory<Written> {
         self.readings.retain(|earlier| earlier.cell != reading.cell);
         self.readings.push(reading);
     }
+
+    /// Notes that the cell holds what was written again.
+    pub fn forget_readings(&mut self) {
+        self.readings.clear();
+    }
 }
 
 #[cfg(test)]
@@ -86,7 +89,7 @@ mod tests {
 
     fn read_from(path: &str, seconds: u64, cell: &str) -> CellReading {
         let file = SavedFile { path: path.into(), modified: SystemTime::UNIX_EPOCH + Duration::from_secs(seconds) };
-        CellReading { cell: cell.into(), file: Some(file), decisions: 0 }
+        CellReading { cell: cell.into(), file: Some(file) }
     }
 
     fn is_new(history: &CellHistory<()>, reading: CellReading) -> bool {

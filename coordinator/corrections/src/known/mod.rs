@@ -6,6 +6,7 @@ mod fields;
 mod folder_labels;
 mod notes;
 mod order;
+mod replaced;
 mod reviews;
 mod tables;
 mod wording;
@@ -90,6 +91,9 @@ pub fn attach(inputs: &mut RunInputs) -> Result<Attached, PrepareError> {
     if inputs.config.teacher.has_known_labels() {
         attached.writes = vec![json_write(ABSENT_LABELS, &gathered.absent)?, json_write(WORDINGS, &gathered.wordings)?];
     }
+    if inputs.config.teacher.votes() {
+        attached.writes.extend(replaced::record_looks(inputs)?);
+    }
     Ok(attached)
 }
 
@@ -152,6 +156,13 @@ fn gather(inputs: &RunInputs) -> Result<Gathered, PrepareError> {
     unify_table_names(&mut sources);
     let is_present = |label: &KnownLabel| all.rows.by_item(&label.item).is_some();
     (all.present, all.absent) = order::merge_sources(sources, is_present).into_iter().partition(is_present);
+    let mut carried = replaced::Carried::default();
+    for reviewed in &all.runs {
+        carried.add(inputs, &reviewed.run, &all)?;
+    }
+    all.notes.extend(carried.describe());
+    all.present.extend(carried.labels);
+    all.present.sort_by_key(|label| label.decided);
     // They are stored with the run, for a later schema that allows them again.
     let misfits = take_misfits(inputs, &all.rows, &mut all.present);
     all.absent.extend(misfits.labels);
@@ -236,6 +247,6 @@ pub fn resume(inputs: &mut RunInputs, dir: &Path, history: &History) -> Result<V
     let has_changed = read(inputs).is_ok_and(|(now, _)| answers(&now) != answers(&inputs.known_labels));
     let changed = "warning: the known labels have changed, and this run keeps those that it began with; start a new \
                    run to use the others";
-    let unused = notes::unused_review(dir, "start a new run with");
+    let unused = notes::unused_review(dir);
     Ok(has_changed.then(|| changed.to_owned()).into_iter().chain(unused).collect())
 }

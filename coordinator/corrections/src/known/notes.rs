@@ -96,11 +96,10 @@ pub fn unused(inputs: &RunInputs) -> Vec<String> {
              {name}"
         )
     });
-    let run = Some(&config.teacher.run).filter(|run| !run.is_empty() && !implies_teacher_run(config));
-    audit.into_iter().chain(column).chain(run.and_then(|run| unused_review(Path::new(run), "give"))).collect()
+    audit.into_iter().chain(column).collect()
 }
 
-pub(super) fn unused_review(dir: &Path, how: &str) -> Option<String> {
+pub(super) fn unused_review(dir: &Path) -> Option<String> {
     let labels = last_decisions(&reviewed::decisions(dir).ok()?).len() as u64;
     if labels == 0 {
         return None;
@@ -108,7 +107,7 @@ pub(super) fn unused_review(dir: &Path, how: &str) -> Option<String> {
     let dir = shell::path(dir);
     let labels = count(labels, "label");
     Some(format!(
-        "warning: this run does not use the review of {dir} ({labels}); to use it, {how} --known-labels {dir}"
+        "warning: this run does not use the review of {dir} ({labels}); to use it, start a new run with --known-labels {dir}"
     ))
 }
 

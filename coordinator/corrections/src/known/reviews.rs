@@ -220,7 +220,14 @@ impl Reviewed {
             let kept = last_decisions(&labels);
             let noun = inputs.train().row_noun();
             notes.push(format!("it keeps a person's labels of {}", count(kept.len() as u64, noun)));
-            let unused = kept.keys().filter(|item| rows.by_item(item).is_none()).count() as u64;
+            let images = HashSet::<_>::from_iter(rows.keys().map(|key| &key.image_hash));
+            let names = HashSet::<_>::from_iter(rows.keys().filter_map(|key| key.image.as_ref()));
+            let is_replaced = |item: &str| {
+                let then =
+                    self.run.rows.by_item(item).filter(|key| key.image.as_ref().is_some_and(|n| names.contains(n)));
+                then.is_some_and(|then| !images.contains(&then.image_hash))
+            };
+            let unused = kept.keys().filter(|item| rows.by_item(item).is_none() && !is_replaced(item)).count() as u64;
             if unused > 0 {
                 notes.push(format!("warning: the data now lacks {} that a person labelled", count(unused, noun)));
             }

@@ -2,9 +2,9 @@
 
 use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes, refuse_formula};
 use super::lineage::{Descent, has_list_hash};
+use super::merge::LineEdit;
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
-use crate::decisions::last_decisions;
 use crate::error::PrepareError;
 use crate::history::CellReading;
 use crate::stored_run::{RowIndex, RowKey, saved_at};
@@ -14,7 +14,9 @@ use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::schema::{FieldQuestion, strip_mark};
 use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::{AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Respellings, strip_new_marker};
+use quorum_labels::known::{
+    AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Place, Respellings, find_standing, strip_new_marker,
+};
 use quorum_store::rundir::reviewed;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -22,19 +24,17 @@ use std::sync::Arc;
 /// What a person has changed since a review last read the file.
 #[derive(Default)]
 pub struct Edits {
+    /// Each is merged with the label that stood.
     pub labels: Vec<KnownLabel>,
     pub notes: Vec<String>,
-    /// The changed cells, also those that a later decision overrules.
-    cells: Vec<(Descent, CellReading)>,
+    /// The changed cells with their texts. One without a text holds what was written again.
+    cells: Vec<(Descent, Option<String>)>,
     /// The lines whose label was cleared, or marked as open.
     pub(super) cleared: BTreeSet<usize>,
     /// The lines whose change is no correction, for the notes.
     rewritten: Vec<usize>,
-    overruled: Vec<usize>,
     /// The corrections that an older copy of the file would show too.
     reverted: Vec<usize>,
-    /// The lists of an older copy that replace a later correction, in the items that were not edited too.
-    outdated_lists: Vec<usize>,
     respellings: Respellings,
 }
 
@@ -55,7 +55,7 @@ impl LabelsFile {
     /// A changed cell is no answer, or two lines label one image differently.
     pub fn edits(&self, inputs: &RunInputs, rows: &RowIndex, known: &[KnownLabel]) -> Result<Edits, PrepareError> {
         let vocabulary = self.vocabulary(inputs);
-        let known = last_decisions(known);
+        let known = find_standing(known);
         let saved = Some(saved_at(&self.path));
         let mut edits = Edits::default();
         let mut answers = HashMap::new();
@@ -76,47 +76,44 @@ impl LabelsFile {
             if let Some(question) = question {
                 change.check(question).map_err(at)?;
             }
-            let text = match change {
-                CellChange::Typed(text) => text,
-                CellChange::None => continue,
-                _ => {
-                    edits.rewritten.push(line.index);
-                    continue;
-                }
-            };
-            let reading = CellReading::from_text(text.clone());
-            if !line.history.is_new(&reading, |last| last == text) {
+            if change == CellChange::Rewritten {
+                edits.rewritten.push(line.index);
+            }
+            let text = if let CellChange::Typed(text) = change { Some(text) } else { None };
+            let last_text = line.history.last_reading().map(|reading| &reading.cell);
+            if text.as_ref() == last_text {
                 continue;
             }
-            let read = match question {
-                Some(question) => read_field_label(&line, question, &text, inputs, rows),
-                None => read_label(&line, &text, inputs, rows, &vocabulary, &mut edits.respellings),
+
+            let read = |text: &str, respellings: &mut Respellings| match question {
+                Some(question) => read_field_label(&line, question, text, inputs, rows),
+                None => read_label(&line, text, inputs, rows, &vocabulary, respellings),
             };
-            let Some(label) = read.map_err(at)? else {
+            let label = match &text {
+                Some(text) => read(text, &mut edits.respellings).map_err(at)?,
+                None => Some(restore_label(&line, question, rows)),
+            };
+            let Some(label) = label else {
                 edits.cleared.insert(line.index);
                 continue;
             };
             if *answers.entry(label.item.clone()).or_insert_with(|| label.answer.clone()) != label.answer {
                 return Err(at("an earlier line gives the same image another label; give both the same".into()));
             }
-            edits.cells.push((line.descent, reading));
-            match known.get(label.item.as_str()) {
-                Some(last) if last.answer == label.answer => {}
-                Some(last) if last.answer != line.history.written.label && last.decided > saved => {
-                    edits.overruled.push(line.index)
+
+            let standing = known.get(label.item.as_str()).copied();
+            let last_read = last_text.and_then(|text| read(text, &mut Respellings::default()).ok().flatten());
+            let edit = LineEdit { line: &line, label, last_read, is_taken_back: text.is_none() };
+            if let Some(merged) = self.merge_edit(edit, standing) {
+                if text.is_some() && self.may_be_old_copy(&line, &merged) {
+                    edits.reverted.push(line.index);
                 }
-                last => {
-                    let is_list = question.is_some_and(|question| question.field.items().is_some());
-                    if is_list
-                        && line.descent.revision < self.revisions.published
-                        && last.is_some_and(|last| last.answer != line.history.written.label)
-                    {
-                        edits.outdated_lists.push(line.index);
-                    }
-                    edits.reverted.extend(self.may_be_old_copy(&line, &label).then_some(line.index));
-                    edits.labels.push(KnownLabel { decided: saved.max(last.and_then(|l| l.decided)), ..label });
-                }
+                // The time only ranks it among the labels of other runs.
+                edits
+                    .labels
+                    .push(KnownLabel { decided: saved.max(standing.and_then(|label| label.decided)), ..merged });
             }
+            edits.cells.push((line.descent, text));
         }
         edits.notes.extend(self.notes(&edits));
         edits.notes.extend(self.table.warn_of_unread_parts());
@@ -145,9 +142,11 @@ impl LabelsFile {
             return Ok(());
         }
         reviewed::append(&self.dir, initial, edits.labels.clone())?;
-        for (descent, reading) in &edits.cells {
-            if let Some(history) = self.revisions.all[descent.revision].cells.get_mut(&descent.row) {
-                history.record(reading.clone());
+        for (descent, text) in &edits.cells {
+            let Some(history) = self.revisions.all[descent.revision].cells.get_mut(&descent.row) else { continue };
+            match text {
+                Some(text) => history.record(CellReading::from_text(text.clone())),
+                None => history.forget_readings(),
             }
         }
         self.revisions.save(&self.dir)
@@ -254,10 +253,8 @@ impl LabelsFile {
             (!edits.labels.is_empty()).then(|| format!("read {corrections} from {file}")),
             edits.respellings.describe(),
             about(&edits.rewritten, REWRITTEN),
-            about(&edits.overruled, "that a later decision of the review replaces"),
             about(&older, "that an older copy had, which is no correction; if you mean it, write `new: ANSWER`"),
             about(&edits.reverted, "changed back to an earlier label; check that this is no older copy"),
-            about(&edits.outdated_lists, "whose whole list replaces a later correction; check all of its items"),
             about(&strays, "for no usable row of its run; no export or later output will have that"),
             about(
                 &cleared,
@@ -319,6 +316,13 @@ fn read_field_label(
     Ok(label.map(|label| place_label(label, line, key)))
 }
 
+/// The label that the line was written with.
+fn restore_label(line: &TracedLine, question: Option<&Arc<FieldQuestion>>, rows: &RowIndex) -> KnownLabel {
+    let key = rows.find(line.key).unwrap_or(line.key);
+    let record = Record { field: question.cloned(), ..make_record(key) };
+    place_label(KnownLabel::new(&record, line.history.written.label.clone(), Origin::Picked), line, key)
+}
+
 fn make_record(key: &RowKey) -> Record {
     Record {
         row: key.row,
@@ -334,6 +338,7 @@ fn place_label(label: KnownLabel, line: &TracedLine, key: &RowKey) -> KnownLabel
         item: key.item.clone(),
         image_hash: key.image_hash.clone(),
         origin: Origin::Picked,
+        place: Place::Sheet,
         shown: line.history.written.label.clone(),
         ..label
     }

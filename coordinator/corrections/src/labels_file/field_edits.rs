@@ -6,7 +6,7 @@ use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
 use quorum_data::schema::{ColumnFormat, FieldQuestion, Reading, WrittenCell, shorten_date_like, strip_mark};
-use quorum_labels::known::{refuse_as_ambiguous, strip_new_marker};
+use quorum_labels::known::{has_stray_letter, refuse_as_ambiguous, strip_new_marker};
 use std::collections::{HashMap, HashSet};
 
 /// Excel keeps an earlier date as text, so that stays intact whatever happens to the others.
@@ -352,6 +352,7 @@ impl<'a> ComparedColumn<'a> {
     fn to_label(&self, reading: Reading, cell: &ChangedCell) -> String {
         let absent = self.question.absent_label();
         match reading {
+            Reading::Value(_) if has_stray_letter(self.question, cell.text) => cell.text.to_owned(),
             Reading::Value(label) => label,
             Reading::Absent => absent.to_owned(),
             Reading::Blank if self.question.field.is_nullable && !cell.text.is_empty() => absent.to_owned(),

@@ -103,6 +103,13 @@ impl Revisions {
         found.into_iter().eq(rows.keys().map(|key| Some(key.row)))
     }
 
+    /// Whether one of the `rows` that the run `had` has no line in the file, as of its last update.
+    pub fn lacks_rows(&self, rows: &RowIndex, had: &RowIndex) -> bool {
+        let written = self.all.get(self.published).into_iter().flat_map(|revision| revision.cells.keys());
+        let found = BTreeSet::from_iter(written.filter_map(|&row| Some(&rows.find(&self.rows[row])?.item)));
+        had.keys().filter_map(|key| rows.find(key)).any(|key| !found.contains(&key.item))
+    }
+
     /// Adds a revision, which [`Self::publish`] then writes.
     pub fn push(&mut self, credit: String, lines: Vec<(RowKey, Cells)>) {
         self.push_each(credit, lines.into_iter());

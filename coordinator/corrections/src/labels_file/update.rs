@@ -1,6 +1,6 @@
 //! Writes new labels into a labels' file. Its order, its other columns and the lines that a person added stay.
 
-use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine, show_runner_up};
+use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine, note_conflicts, show_runner_up};
 use crate::decisions::last_decisions;
 use crate::error::PrepareError;
 use crate::stored_run::{RowIndex, RowKey};
@@ -64,15 +64,28 @@ impl LabelsFile {
         }
         let credit = labelled.fusion.as_ref().map(|fusion| fusion.credit()).unwrap_or_default();
         changes.iter().for_each(|change| self.apply(change, &credit));
+        self.note_conflicts(&changes);
         self.revisions.push(credit, changes.into_iter().map(|change| (change.key, change.cells)).collect());
         let failed = |error| PrepareError::Unfit(format!("cannot write {}: {error}", shell::path(&self.path)));
         self.revisions.publish(&self.dir, || self.table.save().map_err(failed))
     }
 
-    /// The models' last label for a row that the data no longer has.
-    fn last_by_models(&self, line: &TracedLine) -> Cells {
+    /// The models' last label for a line.
+    pub(super) fn last_by_models(&self, line: &TracedLine) -> Cells {
         let histories = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
         histories.map(|history| &history.written).rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
+    }
+
+    /// With a schema, the cells of a document share one `error`.
+    fn note_conflicts(&mut self, changes: &[Change]) {
+        let is_same_line = |a: &Change, b: &Change| self.table.line_number(a.index) == self.table.line_number(b.index);
+        for line in Vec::from_iter(changes.chunk_by(is_same_line)) {
+            let cells = line.iter().map(|change| &change.cells);
+            let error = note_conflicts(self.table.get(line[0].index, "error").as_deref(), cells);
+            for change in line {
+                self.table.set(change.index, "error", error.clone());
+            }
+        }
     }
 
     fn apply(&mut self, change: &Change, credit: &str) {

@@ -19,7 +19,7 @@ pub(super) struct Delimited {
     terminator: csv::Terminator,
     /// Whether the program that saved it needs a byte order mark to read UTF-8.
     is_marked: bool,
-    known: Vec<Column>,
+    pub known: Vec<Column>,
     rows: Vec<Vec<String>>,
     /// The header's index in `rows`.
     pub header: usize,
@@ -71,6 +71,18 @@ impl Delimited {
         self.rows.len() - self.header - 1
     }
 
+    pub fn headings(&self) -> &[String] {
+        &self.rows[self.header]
+    }
+
+    pub fn find_column(&self, name: &str) -> Option<usize> {
+        column(self.headings(), name)
+    }
+
+    pub fn get(&self, line: usize, column: usize) -> &str {
+        self.rows.get(self.header + 1 + line).map_or("", |row| cell(row, column))
+    }
+
     /// Each cell of a line, after its heading.
     pub fn list_cells(&self, line: usize) -> impl Iterator<Item = (&String, &String)> {
         self.rows[self.header].iter().zip(self.rows.get(self.header + 1 + line).into_iter().flatten())
@@ -107,11 +119,14 @@ impl Delimited {
     }
 
     pub fn encode(&self, lines: &[Line]) -> io::Result<Vec<u8>> {
+        self.encode_changes(self.find_changes(lines))
+    }
+
+    pub fn encode_changes(&self, mut changes: Changes) -> io::Result<Vec<u8>> {
         let start = if self.is_marked { BOM.to_vec() } else { Vec::new() };
         let mut builder = csv::WriterBuilder::new();
         let mut writer =
             builder.flexible(true).delimiter(self.delimiter).terminator(self.terminator).from_writer(start);
-        let mut changes = self.find_changes(lines);
         for (index, row) in self.rows.iter().enumerate() {
             let mut row = row.clone();
             for (at, new) in changes.remove(&index).unwrap_or_default() {

@@ -36,7 +36,7 @@ impl SavedItem {
 
 pub(super) struct SavedList {
     pub table: ListTable,
-    file: Delimited,
+    pub file: Delimited,
     /// Those of the file, and then the new ones.
     lines: Vec<Line>,
     /// For each line of the documents' table, the indices of its items.

@@ -5,8 +5,9 @@ pub(super) mod cells;
 mod delimited;
 pub(super) mod lists;
 mod opened_file;
+pub(super) mod own_parts;
 mod parquet_file;
-mod workbook;
+pub(super) mod workbook;
 
 use by_field::ByField;
 use delimited::Delimited;

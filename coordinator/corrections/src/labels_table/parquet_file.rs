@@ -57,6 +57,10 @@ impl ParquetFile {
         Ok(Self { bytes, reader, known, lines: lines.clone() })
     }
 
+    pub fn list_columns(&self) -> impl Iterator<Item = &str> {
+        self.reader.metadata().file_metadata().schema().get_fields().iter().map(|field| field.name())
+    }
+
     pub fn encode(&self, lines: &[Line]) -> Result<Vec<u8>> {
         let differs = |ShapedColumn { name, .. }: &&ShapedColumn| {
             lines.iter().zip(&self.lines).any(|(new, old)| new.get(name).map(text) != old.get(name).map(text))

@@ -23,6 +23,34 @@ pub enum Origin {
     Alongside,
 }
 
+/// Where a value comes from.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Place {
+    #[default]
+    Review,
+    /// The output of `label`, or the sheet of a review.
+    Sheet,
+    KnownLabels,
+    /// A person gave it for another file of the same name.
+    ReplacedFile,
+    Vote,
+}
+
+impl Place {
+    fn is_review(&self) -> bool {
+        *self == Self::Review
+    }
+}
+
+/// One of the values that a cell has been given.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// `None` if no answer fits.
+    pub answer: Option<String>,
+    pub place: Place,
+}
+
 /// A person's decision on one row. A later one replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownLabel {
@@ -55,6 +83,11 @@ pub struct KnownLabel {
     /// label if the field becomes a string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_text: Option<String>,
+    #[serde(default, skip_serializing_if = "Place::is_review")]
+    pub place: Place,
+    /// The other values that a person has given the row, until they choose one. Those of a skip rival the voters' label.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rivals: Vec<Version>,
 }
 
 impl KnownLabel {
@@ -72,11 +105,29 @@ impl KnownLabel {
             source: None,
             field: None,
             as_text: None,
+            place: Place::default(),
+            rivals: Vec::new(),
         };
         if let Some(question) = &record.field {
             label.set_field(question);
         }
         label
+    }
+
+    pub fn find_place(&self) -> Place {
+        if self.origin == Origin::Given && self.place.is_review() { Place::KnownLabels } else { self.place }
+    }
+
+    /// Keeps a value that the label does not have yet.
+    pub fn add_rival(&mut self, rival: Version) {
+        if rival.answer != self.answer && self.rivals.iter().all(|other| other.answer != rival.answer) {
+            self.rivals.push(rival);
+        }
+    }
+
+    /// Whether it would change nothing after the decision `other`.
+    pub fn repeats(&self, other: &Self) -> bool {
+        self.skipped == other.skipped && self.answer == other.answer && self.rivals == other.rivals
     }
 
     /// Records what it needs to follow its field into another schema.

@@ -10,10 +10,12 @@
 //! to rows that lean towards the same mistake.
 
 mod better_voter;
+mod conflict;
 mod disputes;
 mod earlier;
 mod estimate;
 mod label;
+mod merge;
 mod reliability;
 mod review;
 mod shares;
@@ -26,13 +28,15 @@ mod takeover;
 mod tests;
 mod written;
 
+pub use conflict::{Conflict, warn_of_conflict};
 pub use earlier::EarlierRow;
 pub use estimate::Estimate;
 pub use label::*;
+pub use merge::{Edit, find_standing};
 pub use review::{ChangedLabel, Guess, MAX_SKIPPED, Review, SpotChecks};
 pub use summary::{EarlierLabels, Summary};
 pub use written::{
-    AnswersInUse, Respellings, UnclearLabel, is_remark, is_same_spelling, read_item_cell, refuse_as_ambiguous,
-    strip_new_marker,
+    AnswersInUse, Respellings, UnclearLabel, has_stray_letter, is_remark, is_same_spelling, read_item_cell,
+    refuse_as_ambiguous, strip_new_marker,
 };
 pub(crate) use written::{ListedNames, find_listed_form};

@@ -15,12 +15,14 @@
 //! schema.
 
 mod align;
+mod merge;
 mod read;
 mod score;
 #[cfg(test)]
 mod tests;
 mod vote;
 
+pub use merge::{Side, merge_lists, trace_items};
 pub(crate) use read::ListReader;
 pub use score::{ItemPair, match_items, measure_f1};
 pub use vote::{CastList, VotedItem, VotedList};

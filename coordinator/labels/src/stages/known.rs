@@ -2,9 +2,9 @@
 
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::RunInputs;
-use crate::known::{Review, Summary};
+use crate::known::{Review, Summary, warn_of_conflict};
 use crate::table::{Pool, RevisedLabel, Table};
-use crate::teacher_answer::{FinalLabel, TeacherAnswer};
+use crate::teacher_answer::TeacherAnswer;
 use quorum_core::config::PoolSection;
 use quorum_core::pool::selected;
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ pub(crate) struct KnownStage {
     summary: Summary,
     /// The number of pools so far.
     pools: usize,
+    /// One for each conflict.
+    pub warnings: Vec<String>,
 }
 
 impl KnownStage {
@@ -33,7 +35,7 @@ impl KnownStage {
             earlier: review.count_earlier_labels(),
             ..Summary::default()
         };
-        Self { review, summary, pools: 0 }
+        Self { review, summary, pools: 0, warnings: Vec::new() }
     }
 
     /// Fills in each row's `known` column, and selects the rows to train on again.
@@ -42,8 +44,8 @@ impl KnownStage {
             for row in &mut pool.rows {
                 let Some(guess) = self.review.guess(row.record.row) else { continue };
                 self.summary.add(&guess);
-                let answer = guess.answer.map(str::to_owned);
-                let label = FinalLabel { answer, confidence: guess.confidence, by_person: guess.by_person };
+                let Some(label) = self.review.make_final_label(row.record) else { continue };
+                self.warnings.extend(label.conflict.as_ref().map(|conflict| warn_of_conflict(row.record, conflict)));
                 row.known = Some(RevisedLabel { label, answer: guess.answer_id, changed: guess.changed });
             }
             select_for_training(pool, table.config.pool.keep);

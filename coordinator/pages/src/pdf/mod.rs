@@ -8,6 +8,7 @@ mod formats;
 mod forms;
 mod glyphs;
 mod installed;
+mod look;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -162,6 +163,10 @@ impl<'a> PageRenderer<'a> {
 impl Document for PdfPages<'_> {
     fn count_pages(&self) -> usize {
         self.file.pages().len()
+    }
+
+    fn hash_look(&self) -> Option<String> {
+        Some(look::hash_look(self.file))
     }
 
     fn render(&mut self, index: usize, max_pixels: u64) -> Result<DynamicImage, String> {

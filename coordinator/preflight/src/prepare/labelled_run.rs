@@ -12,10 +12,10 @@ use quorum_corrections::decisions::merge_decisions;
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::known::{KnownLabel, Review};
 use quorum_labels::pool::{Labelled, pooled_and_fused};
-use quorum_labels::teacher_answer::{FinalLabel, TeacherAnswer};
+use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::{History, LedgerDraft, POOLED, SAMPLE_ONLY, Write, pool_writes};
 use quorum_store::rundir::{CONFIG, LEDGER, replace, reviewed};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::Path;
 
@@ -131,10 +131,28 @@ pub struct Reopened {
     shared: BTreeMap<u64, u64>,
 }
 
+fn refuse_moved_data(dir: &Path, why: &str) -> PrepareError {
+    let run = shell::path(dir);
+    PrepareError::Unfit(format!("run {run} needs its data, but {why}; if it has moved, give its path with --data"))
+}
+
 impl Reopened {
     /// # Errors
     /// The run has no pseudo-labels, or the data has none of its rows.
     pub fn open(dir: &Path, history: History, config: RunConfig) -> Result<Self, PrepareError> {
+        let opened = Self::open_on_any_data(dir, history, config)?;
+        if opened.shared.is_empty() {
+            let why = format!("{} now holds other questions or images", shell::path(opened.inputs.train().path()));
+            return Err(refuse_moved_data(dir, &why));
+        }
+        Ok(opened)
+    }
+
+    /// As [`Self::open`], but the data need not have any of the run's rows.
+    ///
+    /// # Errors
+    /// The run has no pseudo-labels, or its data is gone.
+    pub fn open_on_any_data(dir: &Path, history: History, config: RunConfig) -> Result<Self, PrepareError> {
         let unfit = |why: &str| PrepareError::Unfit(format!("run {} {why}", shell::path(dir)));
         if !config.teacher.votes() {
             return Err(unfit(
@@ -142,22 +160,24 @@ impl Reopened {
                  --recipe adapt",
             ));
         }
-        let moved =
-            |why: &str| unfit(&format!("needs its data, but {why}; if it has moved, give its path with --data"));
         let (mut inputs, gone) = looked_at(config, None)?;
-        gone.map_or(Ok(()), |why| Err(moved(&why)))?;
+        gone.map_or(Ok(()), |why| Err(refuse_moved_data(dir, &why)))?;
         let run = StoredRun::from_history(dir, history, inputs.train())?;
         if run.newest_teacher().is_none() {
             return Err(unfit("has no pseudo-labels yet; wait until its teacher has answered every row, or resume it"));
         }
         let shared = run.shared_rows(inputs.train());
-        if shared.is_empty() {
-            return Err(moved(&format!("{} now holds other questions or images", shell::path(inputs.train().path()))));
-        }
         let rows = RowIndex::with_wordings(inputs.train(), &run.wordings()?);
         reviewed::restore(dir, &run.history, &mut inputs)?;
         inputs.known_labels = rows.place(std::mem::take(&mut inputs.known_labels));
         Ok(Self { run, inputs, rows, shared })
+    }
+
+    /// Whether none of the run's rows is left, but some file has been replaced by another of the same name.
+    pub fn has_only_replaced_files(&self) -> bool {
+        let hashes: HashMap<_, _> = self.rows.keys().map(|key| (&key.image, &key.image_hash)).collect();
+        let is_replaced = |key: &RowKey| hashes.get(&key.image).is_some_and(|hash| **hash != key.image_hash);
+        self.shared.is_empty() && self.run.rows.keys().filter(|key| key.image.is_some()).any(is_replaced)
     }
 
     fn renumber(&self, answers: &Answers) -> Vec<(u64, TeacherAnswer)> {
@@ -189,7 +209,8 @@ impl Reopened {
         let is_unchanged = self.shared.values().eq(stored.keys());
         let answered = self.renumber(&stored);
         drop(stored);
-        let present = labels.iter().filter(|label| !label.skipped && self.rows.by_item(&label.item).is_some());
+        let counted = labels.iter().filter(|label| !label.skipped || !label.rivals.is_empty());
+        let present = counted.filter(|label| self.rows.by_item(&label.item).is_some());
         let initial = std::mem::replace(&mut self.inputs.known_labels, present.cloned().collect());
         let labelled = pooled_and_fused(&self.inputs, &self.run.config, &answered);
         self.inputs.known_labels = initial;
@@ -199,11 +220,7 @@ impl Reopened {
             let mut review = self.review()?;
             review.decide(labels);
             for (row, answer) in &mut labelled.lessons {
-                answer.known = review.guess(*row).map(|guess| FinalLabel {
-                    answer: guess.answer.map(str::to_owned),
-                    confidence: guess.confidence,
-                    by_person: guess.by_person,
-                });
+                answer.known = self.inputs.training_record(*row).and_then(|record| review.make_final_label(record));
             }
         }
         Ok(labelled)

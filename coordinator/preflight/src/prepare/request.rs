@@ -3,7 +3,7 @@
 use super::PrepareError;
 use super::file_of;
 use super::known::find_reviewed_run;
-use super::resume;
+use super::{resume, teacher_run};
 use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig, sources};
 use quorum_core::fusion::voter::endpoint;
 use quorum_core::reward::RewardFunction;
@@ -54,7 +54,9 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
     {
         hub::keep(&mut config, config::load_resolved(stored, &[])?);
     }
-    Ok(with_resolved_paths(config, request))
+    let mut config = with_resolved_paths(config, request);
+    teacher_run::include_review(&mut config)?;
+    Ok(config)
 }
 
 /// Fills in the run directory and makes paths absolute. Hub names are unchanged.

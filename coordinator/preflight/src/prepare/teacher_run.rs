@@ -1,19 +1,59 @@
 //! `teacher.run`: imports another run's teacher answers, so that a model of another seed, size or family can teach.
 
 use super::PrepareError;
-use super::known::implies_teacher_run;
+use super::known::{find_reviewed_run, implies_teacher_run, labels_to_keep};
+use super::labelled_run::Reopened;
+use super::labels_file::LabelsFile;
 use super::model::Hashes;
 use super::stored_run::StoredRun;
 use quorum_core::task::TaskKind;
-use quorum_core::{RunConfig, Task, vote};
+use quorum_core::{RunConfig, Task, config, vote};
 use quorum_labels::inputs::RunInputs;
 use quorum_labels::reward::{Due, answers, blanks, teacher_rewards};
 use quorum_labels::scores::{MAX_STORED_CHOICES, Scores};
 use quorum_labels::teacher_answer::{Response, TeacherAnswer};
-use quorum_store::ledger::{History, Write};
-use quorum_store::rundir::{LEDGER, RunDir};
+use quorum_store::ledger::{History, Ledger, SAMPLE_ONLY, Write};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+
+/// Puts `teacher.run` first among the known labels, if a person has corrected that run.
+///
+/// # Errors
+/// Its review cannot be read.
+pub(super) fn include_review(config: &mut RunConfig) -> Result<(), PrepareError> {
+    let teacher = &config.teacher;
+    if teacher.run.is_empty() || !teacher.votes() {
+        return Ok(());
+    }
+    let Some(dir) = find_reviewed_run(&teacher.run) else { return Ok(()) };
+    if teacher.known_labels.iter().any(|source| find_reviewed_run(source).as_ref() == Some(&dir)) {
+        return Ok(());
+    }
+    // A run that has begun keeps the labels that it began with.
+    let own_dir = Path::new(&config.run.dir);
+    let is_included = match config::load_resolved(&own_dir.join(CONFIG), &[]) {
+        Ok(stored) if own_dir.join(LEDGER).is_file() => stored.teacher.known_labels.contains(&teacher.run),
+        _ => labels_to_keep(&dir)?.is_some() || has_edited_file(&dir)?,
+    };
+    if is_included {
+        config.teacher.known_labels.insert(0, config.teacher.run.clone());
+    }
+    Ok(())
+}
+
+/// Whether the output of `label` has corrections that no review has read yet.
+fn has_edited_file(dir: &Path) -> Result<bool, PrepareError> {
+    let history = Ledger::inspect(&dir.join(LEDGER))?;
+    if !history.meta.contains_key(SAMPLE_ONLY) {
+        return Ok(false);
+    }
+    let config = config::load_resolved(&dir.join(CONFIG), &[])?;
+    // Importing its answers says what is wrong with a run that does not open.
+    let Ok(opened) = Reopened::open_on_any_data(dir, history, config) else { return Ok(false) };
+    let Some(file) = LabelsFile::open(&opened.run)? else { return Ok(false) };
+    Ok(!file.edits(&opened.inputs, &opened.rows, &[])?.labels.is_empty())
+}
 
 /// Returns ledger writes for the imported answers, and a note. Questions without an answer are sampled as usual.
 ///

@@ -3,7 +3,7 @@
 //! steps, for `quorum review`.
 
 use crate::labelling::by_field::{SpilledLabels, estimate_cell_bytes};
-use crate::labelling::destination::Destination;
+use crate::labelling::destination::{Destination, check_workbook};
 use crate::labelling::fingerprint;
 use crate::labelling::repeated::EarlierOutput;
 use crate::labelling::rules::warn_of_older_rules;
@@ -158,9 +158,6 @@ impl LabelJob {
         }
         config.data.render_on_demand |= voters.has_file() && config.data.behaviours().renders_more;
         let data = read_data(&mut config, &voters)?;
-        if let Some(output) = new_output {
-            output.check(&data)?;
-        }
         let data_notes = describe_data(Some(&data), None);
         let choice_notes = describe_choices(&config.data);
         for note in data_notes.iter().chain(&choice_notes) {
@@ -169,6 +166,10 @@ impl LabelJob {
 
         let toml = to_toml(&config)?;
         let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
+        match new_output {
+            Some(output) => output.check(&inputs)?,
+            None => check_workbook(&options.to, &inputs)?,
+        }
         let attached = known::attach(&mut inputs)?;
         for note in &attached.notes {
             notify(note);
@@ -204,7 +205,7 @@ impl LabelJob {
                 return Ok(format!("{} is up to date", options.to.display()));
             }
             let output = Destination::new(&options.to, &self.protected, &inputs.config.data, options.links)?;
-            output.check(inputs.train())?;
+            output.check(inputs)?;
             revisions.publish(dir, || {
                 draft.commit()?;
                 fingerprint::record(&options.to, || output.write(inputs, &table))
@@ -212,7 +213,7 @@ impl LabelJob {
             Ok(output.describe(inputs, &table, &options.to))
         };
         let written = match outdated {
-            Some(earlier) => earlier.replace(publish)?,
+            Some(earlier) => earlier.on_disk.replace(inputs.train().schema(), publish)?,
             None => publish()?,
         };
 

@@ -57,10 +57,10 @@ pub fn save(dir: &Path, decisions: &[KnownLabel]) -> Result<(), RunDirError> {
     write_lines(&dir.join(JOURNAL), decisions)
 }
 
-/// Adds decisions to the journal. They count as later than its others and than `initial`, whatever the clock says.
+/// Adds decisions to the journal. They count as later than `initial` and than all that it has had, whatever the clock says.
 pub fn append(dir: &Path, initial: &[KnownLabel], new: Vec<KnownLabel>) -> Result<(), RunDirError> {
     let mut all = decisions(dir)?;
-    let latest = all.iter().chain(initial).filter_map(|label| label.decided).max().unwrap_or(0);
+    let latest = all.iter().chain(initial).chain(&undone(dir)?).filter_map(|label| label.decided).max().unwrap_or(0);
     let now = microseconds(SystemTime::now());
     for label in new {
         let decided = label.decided.unwrap_or(now).max(latest.saturating_add(1));

@@ -8,7 +8,8 @@ mod styles;
 mod xml;
 
 use super::delimited::{Changes, Delimited};
-use super::lists::SavedList;
+use super::lists::{ArrangedList, SavedList};
+use super::own_parts::Renewal;
 use super::{Column, Line};
 use cells::{CellWriter, parse_column};
 use quorum_data::dataset::SheetRequest;
@@ -25,6 +26,8 @@ use zip::{ZipArchive, ZipWriter};
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 type Archive<'a> = ZipArchive<Cursor<&'a [u8]>>;
 
+/// The most that a workbook may unpack to, and that the cells of a sheet may take in memory, for Quorum to read it.
+pub const MAX_WORKBOOK_BYTES: u64 = 128 << 20;
 const WORKBOOK: &str = "xl/workbook.xml";
 const RELATIONSHIPS: &str = "xl/_rels/workbook.xml.rels";
 const STYLES: &str = "xl/styles.xml";
@@ -34,10 +37,10 @@ const OWN_SHEETS: [&str; 2] = [ListTable::DOCUMENTS, "Sheet1"];
 /// A sheet with none of these columns can only be a summary.
 const KEY_COLUMNS: [&str; 4] = ["row", "id", "image", "image_hash"];
 
-pub(super) struct Workbook {
+pub(in crate::labels_table) struct Workbook {
     bytes: Vec<u8>,
     /// The name and the cells of the sheet with the labels.
-    sheet: String,
+    pub sheet: String,
     pub cells: Delimited,
     /// A sheet with another version of the labels, such as a backup.
     rival: Option<String>,
@@ -79,18 +82,43 @@ impl Workbook {
         }
         let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
         let changed = self.change_parts(&mut archive, lines, lists)?;
-        let mut copy = ZipWriter::new(Cursor::new(Vec::new()));
-        for index in 0..archive.len() {
-            let file = archive.by_index_raw(index)?;
-            match changed.iter().find(|(name, _)| name.as_bytes() == file.name_raw()) {
-                Some((name, xml)) => {
-                    copy.start_file(name, SimpleFileOptions::default())?;
-                    copy.write_all(xml.as_bytes())?;
-                }
-                None => copy.raw_copy_file(file)?,
+        pack(&mut archive, &changed)
+    }
+
+    pub fn count_sheets(&self) -> io::Result<usize> {
+        let count = || -> Result<usize> {
+            let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
+            Ok(find_elements(&read_part(&mut archive, WORKBOOK)?, "sheet")?.len())
+        };
+        count().map_err(io::Error::other)
+    }
+
+    /// The workbook with new contents in some of its sheets, each given with its name.
+    pub fn renew(&self, sheets: Vec<(&str, Renewal)>) -> Result<Vec<u8>> {
+        let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
+        let workbook = read_part(&mut archive, WORKBOOK)?;
+        let mut sheet_parts = list_sheet_parts(&workbook, &read_part(&mut archive, RELATIONSHIPS)?)?;
+        let styles_xml = read_part(&mut archive, STYLES).unwrap_or_default();
+        let mut styles = Styles::read(&styles_xml)?;
+
+        let mut parts = BTreeMap::new();
+        for (name, Renewal { file, changes, text_columns }) in sheets {
+            let part = sheet_parts.remove(&name.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
+            let length = file.count_lines();
+            let arranged = ArrangedList { file, lines: Vec::new(), order: (0..length).collect(), length };
+            for table in list_table_parts(&mut archive, &part)? {
+                let xml = rows::extend_table(&read_part(&mut archive, &table)?, &arranged)?;
+                parts.insert(table, xml);
             }
+            let sheet = rows::arrange_rows(&read_part(&mut archive, &part)?, &arranged)?;
+            let writer = CellWriter::new(&mut styles, text_columns);
+            parts.insert(part, write_changes(&sheet, &arranged.file, changes, writer)?);
         }
-        Ok(copy.finish()?.into_inner())
+        parts.extend(recalculate(&mut archive, &workbook, sheet_parts)?);
+        if !styles_xml.is_empty() {
+            parts.insert(STYLES.to_owned(), styles.write(&styles_xml)?);
+        }
+        pack(&mut archive, &parts)
     }
 
     /// The new XML of the archive's files, by name.
@@ -129,12 +157,7 @@ impl Workbook {
                 write_lines(&rows::arrange_rows(&sheet, &arranged)?, &arranged.file, &arranged.lines, &mut styles);
             parts.insert(part, sheet.map_err(|why| format!("in the sheet `{}`, {why}", list.table.name))?);
         }
-        for part in sheet_parts.into_values() {
-            // Another sheet that cannot be read is copied as it is.
-            let sheet = read_part(archive, &part).and_then(|xml| formulas::drop_stored_values(&xml, |_| false));
-            parts.extend(sheet.ok().map(|sheet| (part, sheet)));
-        }
-        parts.insert(WORKBOOK.to_owned(), formulas::request_calculation(&workbook)?);
+        parts.extend(recalculate(archive, &workbook, sheet_parts)?);
         if !styles_xml.is_empty() {
             parts.insert(STYLES.to_owned(), styles.write(&styles_xml)?);
         }
@@ -142,12 +165,58 @@ impl Workbook {
     }
 }
 
+/// The parts that have a spreadsheet compute the formulas of the `other_sheets` again.
+fn recalculate(
+    archive: &mut Archive,
+    workbook: &str,
+    other_sheets: BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>> {
+    let mut parts = BTreeMap::from([(WORKBOOK.to_owned(), formulas::request_calculation(workbook)?)]);
+    for part in other_sheets.into_values() {
+        // Another sheet that cannot be read is copied as it is.
+        let sheet = read_part(archive, &part).and_then(|xml| formulas::drop_stored_values(&xml, |_| false));
+        parts.extend(sheet.ok().map(|sheet| (part, sheet)));
+    }
+    Ok(parts)
+}
+
+/// A copy of the archive with the `changed` XML, unless that would be too large to be read again.
+fn pack(archive: &mut Archive, changed: &BTreeMap<String, String>) -> Result<Vec<u8>> {
+    let mut copy = ZipWriter::new(Cursor::new(Vec::new()));
+    let mut unpacked = 0;
+    for index in 0..archive.len() {
+        let file = archive.by_index_raw(index)?;
+        match changed.iter().find(|(name, _)| name.as_bytes() == file.name_raw()) {
+            Some((name, xml)) => {
+                unpacked += xml.len() as u64;
+                copy.start_file(name, SimpleFileOptions::default())?;
+                copy.write_all(xml.as_bytes())?;
+            }
+            None => {
+                unpacked += file.size();
+                copy.raw_copy_file(file)?;
+            }
+        }
+    }
+    if unpacked > MAX_WORKBOOK_BYTES {
+        let limit = MAX_WORKBOOK_BYTES >> 20;
+        return Err(
+            format!("it would outgrow the {limit} MiB that Quorum reads; write CSV with `quorum export`").into()
+        );
+    }
+    Ok(copy.finish()?.into_inner())
+}
+
 /// The XML of a sheet that had these `cells`, and now has the `lines`.
 fn write_lines(xml: &str, cells: &Delimited, lines: &[Line], styles: &mut Styles) -> Result<String> {
     let columns = cells.columns();
     let text_columns = columns.iter().filter(|(column, _)| column.column_type == ColumnType::Text);
     let writer = CellWriter::new(styles, text_columns.map(|(_, at)| *at).collect());
-    let changes = cells.find_changes(lines);
+    write_changes(xml, cells, cells.find_changes(lines), writer)
+}
+
+fn write_changes(xml: &str, cells: &Delimited, changes: Changes, writer: CellWriter) -> Result<String> {
+    let columns = cells.columns();
     let image_column = columns.iter().find(|(column, _)| column.name == "image").map(|(_, at)| *at);
     let unlinked = image_column.map(|column| drop_links(xml, column, &changes)).transpose()?;
     let sheet = writer.replace_cells(unlinked.as_deref().unwrap_or(xml), changes)?;

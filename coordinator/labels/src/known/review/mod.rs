@@ -2,6 +2,7 @@
 //! the errors left.
 
 mod build;
+mod conflicts;
 mod documents;
 mod report;
 

@@ -49,6 +49,9 @@ fn read_value(
         return Ok(Some(question.absent_label().to_owned()));
     }
     match question.interpret(text, ColumnFormat::default()) {
+        Reading::Value(_) if has_stray_letter(question, text) => {
+            Err(UnclearLabel::refuse(text, "has a letter among its digits; write the number alone"))
+        }
         Reading::Value(label) => Ok(Some(label)),
         Reading::Absent => Ok(Some(question.absent_label().to_owned())),
         Reading::Blank | Reading::Unknown => Ok(None),
@@ -65,6 +68,23 @@ fn read_value(
             Err(UnclearLabel::refuse(text, &why))
         }
     }
+}
+
+/// Whether a letter touches a number's digits, as in `19x` or `19O`. From a voter that is a unit, but from a person it is
+/// more likely a slip of the finger. An exponent and a currency such as `19EUR` are neither.
+pub fn has_stray_letter(question: &FieldQuestion, text: &str) -> bool {
+    if !question.field.is_number() || text.trim().replace(',', ".").parse::<f64>().is_ok() {
+        return false;
+    }
+    let runs = Vec::from_iter(text.as_bytes().chunk_by(|a, b| a.is_ascii_alphabetic() == b.is_ascii_alphabetic()));
+    let is_stray = |run: &[u8]| {
+        let is_currency = run.len() > 1 && run.iter().all(u8::is_ascii_uppercase) && run.iter().any(|c| *c != b'O');
+        run[0].is_ascii_alphabetic() && !is_currency
+    };
+    runs.windows(2).any(|pair| {
+        let follows_digit = pair[0].last().is_some_and(u8::is_ascii_digit) && is_stray(pair[1]);
+        follows_digit || is_stray(pair[0]) && pair[1][0].is_ascii_digit()
+    })
 }
 
 /// The refusal of a number or a date that can be read in two ways.

@@ -9,7 +9,7 @@ mod tests;
 mod typos;
 mod unclear;
 
-pub use field::{read_item_cell, refuse_as_ambiguous};
+pub use field::{has_stray_letter, read_item_cell, refuse_as_ambiguous};
 pub use forms::Respellings;
 pub(crate) use forms::find_listed_form;
 pub use in_use::AnswersInUse;

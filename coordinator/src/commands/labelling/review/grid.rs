@@ -68,6 +68,7 @@ impl ReviewState {
 
         json!({
             "groups": self.describe_groups(&groups),
+            "seen": self.find_newest_time(),
             "group": shown_key,
             "page": page,
             "pages": pages,

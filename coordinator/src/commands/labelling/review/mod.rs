@@ -2,6 +2,7 @@
 //! [`quorum_labels::known`].
 
 mod changes;
+mod conflicts;
 mod form;
 mod grid;
 mod page;
@@ -68,7 +69,7 @@ pub(crate) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
     for note in &opened.changes() {
         notify(note);
     }
-    on_disk.read_edits(&mut opened);
+    on_disk.read_edits(&opened);
     let mut state = ReviewState::open(on_disk, opened, options.random)?;
     if state.review.has_lone_voter() {
         notify(LONE_VOTER);
@@ -85,7 +86,7 @@ pub(crate) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
         }
         None => {
             let task = format!("review {}", count(state.review.guesses().count() as u64, state.noun()));
-            Page::bind(options.http.as_deref())?.serve(state, &task, |state| state.summarize())?
+            Page::bind(options.http.as_deref())?.serve(state, &task, ReviewState::stop)?
         }
     };
     let text: String = summary.into_iter().map(|line| line + "\n").collect();

@@ -1,5 +1,6 @@
 //! The requests that the review page sends, and the state that it gets back.
 
+use super::conflicts::Intent;
 use super::form::FormAnswer;
 use super::grid::{AnswerGroupKey, TILES_PER_PAGE};
 use super::state::ReviewState;
@@ -21,6 +22,8 @@ pub(super) struct ReviewRequest {
     as_form: bool,
     /// The number of decisions in the state that the page shows.
     decisions: Option<usize>,
+    /// The `seen` of the row, the document or the grid that the action is about.
+    seen: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -120,39 +123,34 @@ impl Session for ReviewState {
     fn act(&mut self, request: Option<ReviewRequest>) -> anyhow::Result<Value> {
         match request {
             Some(request) if !self.is_finished => {
-                if let Some(seen) = request.decisions {
-                    self.refuse_if_stale(&request.action, seen)?;
+                let seen = request.seen.unwrap_or_else(|| self.find_time_of(request.decisions));
+                if matches!(request.action, ReviewAction::Undo) {
+                    let is_current = request.decisions.is_none_or(|count| count == self.decisions.len());
+                    let refusal = "the labels have changed in another tab or in their file; reload the page";
+                    ensure!(is_current && seen >= self.find_newest_time(), refusal);
+                    // The step that the page names is undone, and not an edit that has been saved since.
+                    self.undo()?;
                 }
-                self.apply(request.action, request.as_form && self.inputs.train().schema().is_some())
+                self.reload_if_edited()?;
+                self.apply(request.action, seen, request.as_form && self.inputs.train().schema().is_some())
             }
-            _ => Ok(self.describe_state(false)),
+            _ => {
+                self.reload_if_edited()?;
+                Ok(self.describe_state(false))
+            }
         }
     }
 }
 
 impl ReviewState {
-    /// Refuses an action that would replace a decision beyond the first `seen`. Rows of the queue have their own check.
-    fn refuse_if_stale(&mut self, action: &ReviewAction, seen: usize) -> anyhow::Result<()> {
-        // A form takes the file's edits over by itself.
-        if matches!(action, ReviewAction::LabelMany { .. }) {
-            self.reload_if_edited()?;
-        }
-        let mut unseen = self.decisions.iter().skip(seen).filter(|decision| !decision.skipped);
-        let is_stale = match action {
-            ReviewAction::Undo => seen != self.decisions.len(),
-            ReviewAction::LabelMany { items, .. } => unseen.any(|decision| items.contains(&decision.item)),
-            ReviewAction::Label { item, picked: true, .. } => unseen.any(|decision| decision.item == *item),
-            ReviewAction::Confirm { answers, picked: true, .. } => {
-                unseen.any(|decision| answers.contains_key(&decision.item))
-            }
-            _ => false,
-        };
-        ensure!(!is_stale, "the labels have changed in another tab or in their file; reload the page");
-        Ok(())
+    /// For a request without `seen`: the time of the last of so many decisions, or else of the newest label.
+    fn find_time_of(&self, decisions: Option<usize>) -> u64 {
+        let first_unseen = decisions.and_then(|count| self.decisions.get(count)?.decided);
+        first_unseen.map_or_else(|| self.find_newest_time(), |time| time.saturating_sub(1))
     }
 
     /// Answers a query, or makes a change and returns the new state.
-    fn apply(&mut self, action: ReviewAction, as_form: bool) -> anyhow::Result<Value> {
+    fn apply(&mut self, action: ReviewAction, seen: u64, as_form: bool) -> anyhow::Result<Value> {
         match action {
             ReviewAction::Check { item, answer } => return Ok(self.check_answer(self.require_record(&item)?, &answer)),
             ReviewAction::Row { item } => return Ok(self.describe_row(self.require_record(&item)?)),
@@ -163,17 +161,19 @@ impl ReviewState {
             ReviewAction::Locate { item, column, text } => {
                 return Ok(self.locate(self.require_record(&item)?, column, &text));
             }
-            ReviewAction::State => {}
+            ReviewAction::State | ReviewAction::Undo => {}
 
             ReviewAction::Confirm { item, answers, picked } => {
-                if let Some(refusal) = self.confirm_document(&item, &answers, picked)? {
+                if let Some(refusal) = self.confirm_document(&item, &answers, picked, seen)? {
                     return Ok(json!({"refused": refusal}));
                 }
             }
-            ReviewAction::Label { item, answer, picked, confirmed } => self.label(&item, answer, picked, confirmed)?,
-            ReviewAction::LabelMany { items, answer } => self.label_many(&items, answer)?,
+            ReviewAction::Label { item, answer, picked, confirmed } => {
+                let decision = self.rewind(seen, |shown| shown.read_label(&item, answer, picked, confirmed))?;
+                self.save_decisions(self.merge_with_unseen(Vec::from_iter(decision), seen, Intent::Row))?;
+            }
+            ReviewAction::LabelMany { items, answer } => self.label_many(&items, answer, seen)?,
             ReviewAction::Skip { item } => self.skip(&item)?,
-            ReviewAction::Undo => self.undo()?,
             ReviewAction::Finish => self.finish()?,
         }
         Ok(self.describe_state(as_form))
@@ -181,10 +181,11 @@ impl ReviewState {
 
     fn describe_state(&self, as_form: bool) -> Value {
         let estimate = self.review.estimate();
-        let next_row = if self.is_finished || as_form { None } else { self.next_row() };
-        let next_document = if self.is_finished || !as_form { None } else { self.next_document() };
+        let due = self.find_due(as_form).filter(|_| !self.is_finished).map(|(record, _)| record);
         json!({
             "decisions": self.decisions.len(),
+            "seen": self.find_newest_time(),
+            "conflicts": self.review.list_conflicts().count(),
             "progress": self.describe_progress(),
             "estimate": estimate,
             "accuracy": estimate.map(|estimate| estimate.accuracy()),
@@ -195,43 +196,53 @@ impl ReviewState {
             "spot_checks": self.describe_spot_checks(),
             "advice": self.advise(estimate, if as_form { "document" } else { self.noun() }),
             "random": self.random_share,
-            "row": next_row.map(|(record, _)| self.describe_row(record)),
+            "row": due.filter(|_| !as_form).map(|record| self.describe_row(record)),
             "is_form": as_form,
-            "document": next_document.map(|(record, _)| self.describe_document(record)),
+            "document": due.filter(|_| as_form).map(|record| self.describe_document(record)),
             "next_step": self.is_finished.then(|| self.on_disk.describe_next_step()),
             "written": self.on_disk.written_file(),
         })
     }
 
-    /// The next row, if it is `item`. Otherwise the action is stale: it comes from a second tab or a repeated request.
-    fn match_next_row(&self, item: &str) -> Option<(&Record, Origin)> {
-        self.next_row().filter(|(record, _)| record.content() == item)
+    /// How the row with this `item` was chosen, if it is the one that is due.
+    fn find_due_origin(&self, item: &str) -> Option<Origin> {
+        self.find_due(false).filter(|(record, _)| record.content() == item).map(|(_, origin)| origin)
     }
 
-    fn label(&mut self, item: &str, answer: Option<String>, picked: bool, confirmed: bool) -> anyhow::Result<()> {
-        let decision = if picked {
-            self.make_decision(self.require_record(item)?, answer, Origin::Picked, confirmed)?
-        } else {
-            let Some((record, origin)) = self.match_next_row(item) else { return Ok(()) };
-            self.make_decision(record, answer, origin, confirmed)?
-        };
-        self.save_decisions(vec![decision])
+    /// `None` if the request is only repeated. An answer to a row that is no longer due still counts.
+    fn read_label(
+        &self,
+        item: &str,
+        answer: Option<String>,
+        picked: bool,
+        confirmed: bool,
+    ) -> anyhow::Result<Option<KnownLabel>> {
+        let record = self.require_record(item)?;
+        let origin = self.find_due_origin(item).filter(|_| !picked);
+        let decision = self.make_decision(record, answer, origin.unwrap_or(Origin::Picked), confirmed)?;
+        let is_decided = self.review.guess(record.row).is_some_and(|guess| guess.by_person);
+        let is_repeated = !picked && origin.is_none() && is_decided && decision.answer == decision.shown;
+        Ok((!is_repeated).then_some(decision))
     }
 
     /// Saves all of these decisions or none.
-    fn label_many(&mut self, items: &[String], answer: Option<String>) -> anyhow::Result<()> {
+    fn label_many(&mut self, items: &[String], answer: Option<String>, seen: u64) -> anyhow::Result<()> {
         ensure!((1..=TILES_PER_PAGE).contains(&items.len()), "select 1 to {TILES_PER_PAGE} images");
-        let mut decisions = Vec::new();
-        for item in items {
-            let record = self.require_record(item)?;
-            decisions.push(self.make_decision(record, answer.clone(), Origin::Picked, false)?);
-        }
-        self.save_batch(decisions)
+        let decisions = self.rewind(seen, |shown| {
+            let decide =
+                |item: &String| shown.make_decision(shown.require_record(item)?, answer.clone(), Origin::Picked, false);
+            items.iter().map(decide).collect::<anyhow::Result<_>>()
+        })?;
+        self.save_batch(self.merge_with_unseen(decisions, seen, Intent::Grid))
     }
 
     fn skip(&mut self, item: &str) -> anyhow::Result<()> {
-        let Some((record, origin)) = self.match_next_row(item) else { return Ok(()) };
-        let decision = KnownLabel { skipped: true, ..KnownLabel::new(record, None, origin) };
+        let Some(origin) = self.find_due_origin(item) else { return Ok(()) };
+        let decision = KnownLabel { skipped: true, ..KnownLabel::new(self.require_record(item)?, None, origin) };
+        if self.review.find_conflict(decision.row).is_some() {
+            self.postponed.insert(decision.row);
+            return Ok(());
+        }
         self.save_decisions(vec![decision])
     }
 

@@ -32,6 +32,8 @@ impl ReviewState {
         json!({
             "item": record.content(),
             "name": name_row(record),
+            "seen": self.find_newest_time(),
+            "conflicts": self.describe_conflicts(std::slice::from_ref(record)),
             "question": without_images(&record.question),
             "fields": self.describe_fields(record),
             "error": image_error,
@@ -46,7 +48,7 @@ impl ReviewState {
         })
     }
 
-    /// The answers on the buttons, the likeliest first.
+    /// The answers on the buttons: those of a conflict, and then the likeliest.
     fn describe_options(&self, record: &Record, choices: &[Vec<String>]) -> Vec<Value> {
         let mut offered = self.review.likeliest(record.row);
         if (1..=NUMBER_KEYS).contains(&choices.len()) {
@@ -63,6 +65,11 @@ impl ReviewState {
         }
 
         let mut options = Vec::new();
+        for (answer, place) in self.list_versions(record.row) {
+            offered.retain(|(other, _)| Some(*other) != answer.as_deref());
+            let text = self.display_answer(record, answer.as_deref().unwrap_or(NONE_OF_THESE));
+            options.push(json!({"answer": answer, "text": text, "place": place}));
+        }
         for (answer, confidence) in offered {
             if let Some(question) = record.field.as_ref().filter(|_| is_ambiguous(answer)) {
                 let meanings = question.field.list_meanings(answer);

@@ -1,6 +1,7 @@
 //! The run under review as it is on disk, where a spreadsheet or another `label` may change it at any time.
 
-use crate::labelling::update::{UpdateWhen, update_file};
+use crate::labelling::earlier_files::list_files;
+use crate::labelling::update::{restore_missing_rows, take_up_edits, update_file};
 use crate::runs::stored::reopen_labels;
 use anyhow::Context;
 use quorum_cluster::logging::notify;
@@ -21,6 +22,18 @@ struct FileStamp {
     changed_nanos: i64,
 }
 
+impl FileStamp {
+    fn read(path: &Path) -> Option<Self> {
+        let file = path.metadata().ok()?;
+        Some(Self {
+            inode: file.ino(),
+            bytes: file.len(),
+            changed_seconds: file.ctime(),
+            changed_nanos: file.ctime_nsec(),
+        })
+    }
+}
+
 pub(super) struct RunOnDisk {
     pub dir: PathBuf,
     /// The value of `--data`, which says where the images have moved.
@@ -29,8 +42,10 @@ pub(super) struct RunOnDisk {
     is_label_run: bool,
     /// The labels' file, if the run has one.
     file: Option<PathBuf>,
-    /// That file's stamp just before it was last read.
-    stamp: Option<FileStamp>,
+    /// That file and those of its lists.
+    watched: Vec<PathBuf>,
+    /// Their stamps just before they were last read.
+    stamps: Vec<Option<FileStamp>>,
     /// Whether that file has all decisions.
     pub is_written: bool,
 }
@@ -38,54 +53,48 @@ pub(super) struct RunOnDisk {
 impl RunOnDisk {
     pub fn open(dir: &Path, data: Option<&Path>) -> anyhow::Result<(Self, Reopened)> {
         let opened = reopen_labels(dir, data)?;
+        let file = opened.run.labels_file();
         let run = Self {
             dir: dir.into(),
             data: data.map(Path::to_owned),
             is_label_run: opened.run.history.meta.contains_key(SAMPLE_ONLY),
-            file: opened.run.labels_file(),
-            stamp: None,
+            watched: file.iter().flat_map(|file| list_files(file, opened.inputs.train().schema())).collect(),
+            file,
+            stamps: Vec::new(),
             is_written: false,
         };
         Ok((run, opened))
     }
 
-    fn read_stamp(&self) -> Option<FileStamp> {
-        let file = self.file.as_ref()?.metadata().ok()?;
-        Some(FileStamp {
-            inode: file.ino(),
-            bytes: file.len(),
-            changed_seconds: file.ctime(),
-            changed_nanos: file.ctime_nsec(),
-        })
+    fn read_stamps(&self) -> Vec<Option<FileStamp>> {
+        self.watched.iter().map(|path| FileStamp::read(path)).collect()
     }
 
     /// Takes up what a person has changed in the labels' file. A fault in it only keeps the file from being updated.
-    pub fn read_edits(&mut self, opened: &mut Reopened) {
-        self.stamp = self.read_stamp();
-        if let Err(error) = update_file(opened, UpdateWhen::IfEdited) {
+    pub fn read_edits(&mut self, opened: &Reopened) {
+        self.stamps = self.read_stamps();
+        self.is_written = false;
+        if let Err(error) = take_up_edits(opened) {
             notify(&format!("warning: {error:#}"));
         }
     }
 
-    /// Whether the labels' file has been saved since it was last read.
-    pub fn has_changed(&self) -> bool {
-        self.stamp != self.read_stamp()
-    }
-
-    /// As `read_edits`, if the file has been saved since.
-    pub fn read_new_edits(&mut self) {
-        if self.has_changed()
-            && let Ok(mut opened) = reopen_labels(&self.dir, self.data.as_deref())
-        {
-            self.read_edits(&mut opened);
+    /// As `read_edits`, if the file has been saved since. Returns whether it has.
+    pub fn read_new_edits(&mut self) -> bool {
+        let has_changed = self.stamps != self.read_stamps();
+        if has_changed && let Ok(opened) = reopen_labels(&self.dir, self.data.as_deref()) {
+            self.read_edits(&opened);
         }
+        has_changed
     }
 
     /// Writes all decisions into the labels' file, if the run has one.
     pub fn write_labels(&mut self) -> anyhow::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
-        let updated = reopen_labels(&self.dir, self.data.as_deref())
-            .and_then(|mut opened| update_file(&mut opened, UpdateWhen::Always));
+        let updated = reopen_labels(&self.dir, self.data.as_deref()).and_then(|mut opened| {
+            update_file(&mut opened)?;
+            restore_missing_rows(&mut opened, file)
+        });
         updated.with_context(|| format!("the decisions are saved, but {} is not updated", shell::path(file)))?;
         self.is_written = true;
         Ok(())

@@ -2,6 +2,7 @@
 
 use super::source::RunOnDisk;
 use anyhow::Context;
+use quorum_cluster::logging::notify;
 use quorum_data::Record;
 use quorum_data::schema::ABSENT;
 use quorum_labels::inputs::RunInputs;
@@ -19,7 +20,7 @@ pub(super) struct ReviewState {
     pub review: Review,
     rows: RowIndex,
     /// All of the run's labels, oldest first.
-    labels: Vec<KnownLabel>,
+    pub labels: Vec<KnownLabel>,
     /// Those of its journal that are about present rows.
     pub decisions: Vec<KnownLabel>,
     /// The times at which several rows were decided in one step, which one undo takes back.
@@ -34,6 +35,8 @@ pub(super) struct ReviewState {
     /// The share of rows that is drawn at random.
     pub random_share: f64,
     pub on_disk: RunOnDisk,
+    /// The rows whose conflict the person has skipped for now.
+    pub postponed: HashSet<u64>,
     pub is_finished: bool,
 }
 
@@ -53,6 +56,7 @@ impl ReviewState {
             batches: HashSet::new(),
             random_share,
             on_disk,
+            postponed: HashSet::new(),
             is_finished: false,
         };
         state.reload()?;
@@ -65,19 +69,15 @@ impl ReviewState {
         self.review.decide(&[&self.labels, unsaved].concat());
     }
 
-    /// Returns whether the labels' file has been saved since it was last read.
-    pub fn reload_if_edited(&mut self) -> anyhow::Result<bool> {
-        let is_edited = self.on_disk.has_changed();
-        if is_edited {
-            self.on_disk.read_new_edits();
-            self.reload()?;
-        }
-        Ok(is_edited)
+    /// Takes up what has been saved in the labels' file since it was last read.
+    pub fn reload_if_edited(&mut self) -> anyhow::Result<()> {
+        if self.on_disk.read_new_edits() { self.reload() } else { Ok(()) }
     }
 
     pub fn save_decisions(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
-        // What was changed in the labels' file until now is older than these decisions.
-        self.on_disk.read_new_edits();
+        if new.is_empty() {
+            return Ok(());
+        }
         reviewed::append(&self.dir, &self.inputs.known_labels, new).context("the decision is not saved")?;
         self.has_just_undone = false;
         self.reload_after_step()
@@ -85,8 +85,9 @@ impl ReviewState {
 
     /// Saves decisions that one undo takes back together.
     pub fn save_batch(&mut self, new: Vec<KnownLabel>) -> anyhow::Result<()> {
+        let is_batch = new.len() > 1;
         self.save_decisions(new)?;
-        if let Some(time) = self.decisions.last().and_then(|last| last.decided) {
+        if let Some(time) = self.decisions.last().and_then(|last| last.decided).filter(|_| is_batch) {
             self.batches.insert(time);
         }
         Ok(())
@@ -115,15 +116,29 @@ impl ReviewState {
         self.reload_after_step()
     }
 
-    /// Writes the decisions into the labels' file. If that fails, the review stays open.
+    /// Writes the decisions into the labels' file. If that fails or a conflict is left, the review stays open.
     pub fn finish(&mut self) -> anyhow::Result<()> {
         let written = self.on_disk.write_labels();
         self.reload()?;
-        self.is_finished = written.is_ok();
+        self.postponed.clear();
+        self.is_finished = written.is_ok() && self.review.list_conflicts().next().is_none();
         written
     }
 
+    /// Leaves the labels' file in step with the decisions, however the review has ended. Returns the closing lines.
+    pub fn stop(&mut self) -> Vec<String> {
+        let has_work = !self.decisions.is_empty() || self.has_just_undone;
+        if has_work
+            && !self.is_finished
+            && let Err(error) = self.finish()
+        {
+            notify(&format!("warning: {error:#}"));
+        }
+        self.summarize()
+    }
+
     fn reload_after_step(&mut self) -> anyhow::Result<()> {
+        self.on_disk.is_written = false;
         self.reload()?;
         self.update_changes();
         Ok(())
@@ -148,13 +163,18 @@ impl ReviewState {
         self.find_record(item).context("this run has no such row; reload the page")
     }
 
-    /// The cell for whose sake the next document is shown.
-    pub fn next_document(&self) -> Option<(&Record, Origin)> {
-        let (row, origin) = self.review.find_next_document(self.random_share)?;
+    /// The row that the page shows next. With a form, it is the cell for whose sake its document is shown.
+    pub fn find_due(&self, as_form: bool) -> Option<(&Record, Origin)> {
+        let conflict = self.review.list_conflicts().find(|row| !self.postponed.contains(row));
+        let (row, origin) = match conflict {
+            Some(row) => (row, Origin::Picked),
+            None if as_form => self.review.find_next_document(self.random_share)?,
+            None => self.review.next(self.random_share)?,
+        };
         Some((self.inputs.training_record(row)?, origin))
     }
 
-    /// The row to show next.
+    /// The next row that nobody has labelled.
     pub fn next_row(&self) -> Option<(&Record, Origin)> {
         let (row, origin) = self.review.next(self.random_share)?;
         Some((self.inputs.training_record(row)?, origin))

@@ -120,7 +120,7 @@ impl ReviewState {
 
     /// Closing lines for the terminal; none before the first decision.
     pub(super) fn summarize(&self) -> Vec<String> {
-        if self.decisions.is_empty() {
+        if self.decisions.is_empty() && !self.has_just_undone {
             return Vec::new();
         }
         let mut lines = vec![self.describe_checked()];

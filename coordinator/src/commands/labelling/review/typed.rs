@@ -48,6 +48,9 @@ impl ReviewState {
     /// # Errors
     /// It is no answer, or it may be a typo and the person has not `confirmed` it.
     pub(super) fn read_answer(&self, record: &Record, text: &str, confirmed: bool) -> anyhow::Result<Option<String>> {
+        if self.list_versions(record.row).iter().any(|(answer, _)| answer.as_deref() == Some(text)) {
+            return Ok(Some(text.into()));
+        }
         if let Some(question) = &record.field {
             let is_offered = self.review.likeliest(record.row).iter().any(|(offered, _)| *offered == text);
             if is_offered && let Some(label) = question.take_as_written(text) {

@@ -27,7 +27,7 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
     let mut stored_run = stored::reopen_labels(dir, data)?;
     let config = &stored_run.inputs.config;
     let destination = Destination::new(to, &Inputs::from_config(config).run(dir), &config.data, links)?;
-    destination.check(stored_run.inputs.train())?;
+    destination.check(&stored_run.inputs)?;
 
     let mut notes = stored_run.changes();
     let mut labels = read_current_labels(&stored_run)?.labels;

@@ -1,5 +1,6 @@
 //! Reads a form that a person has confirmed. All of its decisions are saved, or none.
 
+use crate::commands::labelling::review::conflicts::Intent;
 use crate::commands::labelling::review::state::ReviewState;
 use anyhow::ensure;
 use quorum_data::Record;
@@ -71,16 +72,36 @@ fn read_rows(schema: &ItemSchema, rows: &[Vec<FormCell>]) -> Result<String, Form
 
 impl ReviewState {
     /// Saves the `answers`, by their items, for the document that was opened at the cell `item`. Its other fields are
-    /// skipped, unless the person picked it.
+    /// skipped, unless the person picked it. The form showed the labels up to the time `seen`.
     pub(in crate::commands::labelling::review) fn confirm_document(
         &mut self,
         item: &str,
         answers: &HashMap<String, FormAnswer>,
         is_picked: bool,
+        seen: u64,
     ) -> anyhow::Result<Option<FormRefusal>> {
+        let decisions = match self.rewind(seen, |shown| shown.read_form(item, answers, is_picked))? {
+            Ok(decisions) => decisions,
+            Err(refusal) => return Ok(Some(refusal)),
+        };
+        let cells = self.inputs.train().cells_in(self.require_record(item)?.input_row());
+        let left_open = cells.iter().filter(|cell| !answers.contains_key(&cell.content()));
+        let conflicts = left_open.map(|cell| cell.row).filter(|&row| self.review.find_conflict(row).is_some());
+        self.postponed.extend(Vec::from_iter(conflicts));
+        self.save_batch(self.merge_with_unseen(decisions, seen, Intent::Form))?;
+        Ok(None)
+    }
+
+    /// The decisions that differ from what stands.
+    fn read_form(
+        &self,
+        item: &str,
+        answers: &HashMap<String, FormAnswer>,
+        is_picked: bool,
+    ) -> anyhow::Result<Result<Vec<KnownLabel>, FormRefusal>> {
         let opened = self.require_record(item)?;
         // A form that is no longer due comes from a second tab or a repeated request. Its work must not be lost.
-        let due = self.next_document().filter(|(record, _)| !is_picked && record.row == opened.row);
+        let due = self.find_due(true).filter(|(record, _)| !is_picked && record.row == opened.row);
         let find_origin = |cell: &Record| match due {
             Some((record, origin)) if record.row == cell.row => origin,
             Some(_) => Origin::Alongside,
@@ -95,40 +116,20 @@ impl ReviewState {
             let Some(question) = &cell.field else { continue };
             let answer = match answers.get(&cell.content()).map(|answer| answer.read(question)).transpose() {
                 Ok(answer) => answer,
-                Err(refusal) => return Ok(Some(FormRefusal { item: cell.content(), ..refusal })),
+                Err(refusal) => return Ok(Err(FormRefusal { item: cell.content(), ..refusal })),
             };
             let shown = self.current_answer(cell);
             let is_decided = self.review.guess(cell.row).is_some_and(|guess| guess.by_person);
-            let is_new = if answer.is_some() { !is_decided || answer != shown } else { !is_decided && due.is_some() };
-            ensure!(
-                !is_new || !is_decided || is_picked || due.is_some(),
-                "`{}` of this document has another label from another tab; reload the page",
-                question.name()
-            );
+            let is_new = match answer {
+                Some(_) => !is_decided || answer != shown || self.review.find_conflict(cell.row).is_some(),
+                // Skipping a conflict only postpones it.
+                None => !is_decided && due.is_some_and(|(_, origin)| origin != Origin::Picked),
+            };
             if is_new {
                 let skipped = answer.is_none();
                 decisions.push(KnownLabel { shown, skipped, ..KnownLabel::new(cell, answer, find_origin(cell)) });
             }
         }
-        self.keep_file_edits(&mut decisions)?;
-        if !decisions.is_empty() {
-            self.save_batch(decisions)?;
-        }
-        Ok(None)
-    }
-
-    /// A field that the person left as the form showed it takes what they have saved in the labels' file meanwhile.
-    fn keep_file_edits(&mut self, decisions: &mut [KnownLabel]) -> anyhow::Result<()> {
-        if !self.reload_if_edited()? {
-            return Ok(());
-        }
-        for decision in decisions.iter_mut().filter(|decision| !decision.skipped && decision.answer == decision.shown) {
-            let cell = self.require_record(&decision.item)?;
-            if self.review.guess(cell.row).is_some_and(|guess| guess.by_person) {
-                let edit = KnownLabel::new(cell, self.current_answer(cell), decision.origin);
-                *decision = KnownLabel { shown: decision.shown.take(), ..edit };
-            }
-        }
-        Ok(())
+        Ok(Ok(decisions))
     }
 }

@@ -1,10 +1,10 @@
 //! A document as the form shows it. A field and a cell of a list are described alike.
 
 use crate::commands::labelling::review::state::{ReviewState, name_row};
-use quorum_data::schema::{ABSENT, FieldQuestion, ItemSchema, is_disputed};
+use quorum_data::schema::{ABSENT, FieldQuestion, Item, ItemSchema, is_disputed};
 use quorum_data::{Limits, Record};
 use quorum_labels::known::Guess;
-use quorum_labels::lists::{CastList, VotedItem, VotedList};
+use quorum_labels::lists::{CastList, VotedItem, VotedList, trace_items};
 use serde_json::{Value, json};
 
 const A4: (u32, u32) = (210, 297);
@@ -26,6 +26,8 @@ impl ReviewState {
         json!({
             "item": record.content(),
             "name": name_row(record),
+            "seen": self.find_newest_time(),
+            "conflicts": self.describe_conflicts(cells),
             "pages": Vec::from_iter(record.images.iter().map(describe_page)),
             "fields": Vec::from_iter(cells.iter().filter_map(|cell| self.describe_field(cell))),
         })
@@ -44,6 +46,9 @@ impl ReviewState {
                 let answered = readings.iter().map(|(_, share)| share).sum();
                 let winner = guess.answer.map(|label| (label, guess.confidence));
                 field["cell"] = describe_cell(question, winner, readings, answered);
+                let versions = self.list_versions(record.row);
+                let label_of = |answer: &Option<String>| answer.clone().unwrap_or(question.absent_label().into());
+                offer_versions(&mut field["cell"], versions.iter().map(|(answer, place)| (label_of(answer), *place)));
             }
         }
         Some(field)
@@ -58,12 +63,14 @@ impl ReviewState {
             let own = lists.iter().find(|list| list.voter == voter);
             others.push(json!({"name": name, "rows": own.and_then(|list| describe_alone(schema, list.items.clone()))}));
         }
+        let versions = self.list_versions(guess.row);
         let rows = match guess.answer.filter(|_| guess.by_person) {
+            _ if !versions.is_empty() => Some(describe_versions(schema, &versions)),
             Some(label) => describe_alone(schema, CastList::from_label(schema, label, 1.0).items),
             None => voted,
         };
         let columns = Vec::from_iter(schema.columns().iter().map(|column| describe_column(column)));
-        json!({"columns": columns, "rows": rows, "others": others, "confidence": guess.confidence})
+        json!({"columns": columns, "rows": rows, "has_conflict": !versions.is_empty(), "others": others, "confidence": guess.confidence})
     }
 }
 
@@ -95,6 +102,65 @@ fn describe_cell(
     }
     let is_disputed = label.is_none() || is_disputed(confidence, answered);
     json!({"label": label, "confidence": confidence, "is_disputed": is_disputed, "readings": offered})
+}
+
+/// Puts the values of a conflict first among a cell's readings, each with the words for where it comes from.
+fn offer_versions(cell: &mut Value, versions: impl Iterator<Item = (String, &'static str)>) {
+    let mut readings = Vec::<Value>::new();
+    for (label, place) in versions {
+        if readings.iter().all(|reading| reading["label"] != label) {
+            readings.push(json!({"label": label, "place": place}));
+        }
+    }
+    if readings.len() < 2 && !(readings.len() == 1 && cell["label"].is_null()) {
+        return;
+    }
+    let is_other = |voted: &&Value| readings.iter().all(|reading| reading["label"] != voted["label"]);
+    let others = Vec::from_iter(cell["readings"].as_array().into_iter().flatten().filter(is_other).cloned());
+    cell["readings"] = [readings, others].concat().into();
+    cell["is_disputed"] = true.into();
+}
+
+/// A row of a list that has a conflict.
+struct ContestedRow {
+    /// Whether the standing list has it.
+    is_kept: bool,
+    /// Its cells in each version that has it.
+    versions: Vec<(Item, &'static str)>,
+}
+
+/// The rows of all versions of a list. The first version is the one that stands.
+fn describe_versions(schema: &ItemSchema, versions: &[(Option<String>, &'static str)]) -> Vec<Value> {
+    let mut rows = Vec::<ContestedRow>::new();
+    for (index, (label, place)) in versions.iter().enumerate() {
+        let items = schema.read_label(label.as_deref().unwrap_or_default());
+        let known = Vec::from_iter(rows.iter().map(|row| row.versions[0].0.clone()));
+        // The new rows, by the number of known ones before them.
+        let mut added = Vec::from_iter((0..=rows.len()).map(|_| Vec::new()));
+        let mut next = 0;
+        for (origin, item) in trace_items(schema, &known, &items).into_iter().zip(items) {
+            next = origin.map_or(next, |origin| origin + 1);
+            match origin {
+                Some(origin) => rows[origin].versions.push((item, place)),
+                None => added[next].push(ContestedRow { is_kept: index == 0, versions: vec![(item, place)] }),
+            }
+        }
+        let mut old = rows.into_iter();
+        rows = added.into_iter().flat_map(|new| new.into_iter().chain(old.next())).collect();
+    }
+
+    let describe_row = |row: &ContestedRow| {
+        let (first, first_place) = &row.versions[0];
+        let mut cells = Vec::new();
+        for column in schema.columns() {
+            let mut cell = describe_cell(column, Some((&first[column.index], 1.0)), Vec::new(), 1.0);
+            offer_versions(&mut cell, row.versions.iter().map(|(item, place)| (item[column.index].clone(), *place)));
+            cells.push(cell);
+        }
+        let only = (row.versions.len() < versions.len()).then_some(first_place);
+        json!({"is_kept": row.is_kept, "share": 1.0, "only": only, "cells": cells})
+    };
+    rows.iter().map(describe_row).collect()
 }
 
 fn describe_alone(schema: &ItemSchema, items: Vec<Vec<Result<String, String>>>) -> Option<Vec<Value>> {

@@ -10,10 +10,9 @@ use quorum_core::text::count;
 use quorum_corrections::history::{CellReading, SavedFile, SheetHistory};
 use quorum_data::Record;
 use quorum_data::schema::is_ambiguous;
-use quorum_labels::known::{AnswersInUse, KnownLabel, MAX_SKIPPED, Origin, Respellings, strip_new_marker};
+use quorum_labels::known::{AnswersInUse, KnownLabel, MAX_SKIPPED, Origin, Place, Respellings, strip_new_marker};
 use quorum_preflight::prepare::labels_file::may_become;
 use quorum_preflight::prepare::matching::{RowKeys, match_lines};
-use quorum_store::rundir::reviewed::JOURNAL;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
@@ -26,7 +25,7 @@ const MIN_CONFIRMED: f64 = 0.2;
 enum ImportRemark {
     Blank,
     Gone,
-    Superseded,
+    InConflict,
     Reformatted,
     Ambiguous,
     TypedOver,
@@ -41,9 +40,9 @@ impl ImportRemark {
         match self {
             Self::Blank => format!("it has {rows} without an answer, {first}"),
             Self::Gone => format!("warning: left out {rows} whose image is no longer in the data, {first}"),
-            Self::Superseded => format!(
-                "warning: kept the later decision on {rows}, {first}; to replace it, change that cell, as to `new: \
-                 ANSWER`, and repeat the command"
+            Self::InConflict => format!(
+                "warning: another decision disagrees with the answer of {rows}, {first}; both are kept until you choose \
+                 in `quorum review`"
             ),
             Self::Reformatted => format!(
                 "warning: kept the earlier answer of {rows}, {first}, as a spreadsheet may have reformatted it; if you \
@@ -70,10 +69,6 @@ impl ImportRemark {
 struct SheetImport {
     history: SheetHistory,
     file: SavedFile,
-    /// Whether a decision was made or undone after the file was saved.
-    is_older_than_journal: bool,
-    /// The number of decisions on each item.
-    decisions: HashMap<String, usize>,
     in_use: AnswersInUse,
     new_labels: Vec<KnownLabel>,
     respellings: Respellings,
@@ -100,9 +95,7 @@ pub(super) fn import(state: &mut ReviewState, bytes: &[u8], path: &Path) -> anyh
 
     let number = count(import.new_labels.len() as u64, "new label");
     // The decisions come first: after a kill between the two, reading the sheet again finds nothing to change.
-    if !import.new_labels.is_empty() {
-        state.save_decisions(import.new_labels)?;
-    }
+    state.save_decisions(import.new_labels)?;
     import.history.save()?;
 
     notify(&format!("read {number} from {}", path.display()));
@@ -180,14 +173,6 @@ fn make_row_keys(line: &SheetLine) -> RowKeys {
 impl SheetImport {
     fn new(state: &ReviewState, history: SheetHistory, lines: &[SheetLine], path: &Path) -> anyhow::Result<Self> {
         let file = SavedFile::inspect(path)?;
-        let is_older_than_journal =
-            SavedFile::inspect(&state.dir.join(JOURNAL)).is_ok_and(|journal| journal.modified > file.modified);
-
-        let mut decisions = HashMap::new();
-        for label in state.decisions.iter().filter(|label| !label.skipped) {
-            *decisions.entry(label.item.clone()).or_default() += 1;
-        }
-
         let mut in_use = state.inputs.answers_in_use().clone();
         for answer in lines.iter().filter_map(|line| strip_new_marker(&line.answer)) {
             in_use.allow(answer);
@@ -195,8 +180,6 @@ impl SheetImport {
         Ok(Self {
             history,
             file,
-            is_older_than_journal,
-            decisions,
             in_use,
             new_labels: Vec::new(),
             respellings: Respellings::default(),
@@ -281,8 +264,7 @@ impl SheetImport {
         if keeps_pseudo_label && row.is_typed_over() {
             self.remark(ImportRemark::TypedOver, line);
         }
-        let decisions = self.decisions.get(&row.record.content()).copied().unwrap_or(0);
-        let mut reading = CellReading { cell: cell.to_owned(), file: Some(self.file.clone()), decisions };
+        let reading = CellReading { cell: cell.to_owned(), file: Some(self.file.clone()) };
         if !line.entry.history.is_new(&reading, |last| !is_blank && self.means_the_same(row, last)) {
             let has_same_answer = |last: &str| self.try_read_answer(row, last) == self.try_read_answer(row, cell);
             if line.entry.history.is_new(&reading, has_same_answer) {
@@ -297,14 +279,8 @@ impl SheetImport {
                 self.remark(ImportRemark::Ambiguous, line);
                 return Ok(());
             }
-            let decided = row.state.review.guess(row.record.row).filter(|guess| guess.by_person);
-            match decided {
-                Some(decided) if decided.answer == label.answer.as_deref() => {}
-                Some(_) if !self.is_latest(row, decisions) => self.remark(ImportRemark::Superseded, line),
-                _ => {
-                    self.accept_label(row, cell, label);
-                    reading.decisions += 1;
-                }
+            if let Some(label) = self.merge_label(row, KnownLabel { place: Place::Sheet, ..label }) {
+                self.accept_label(row, cell, label);
             }
         } else if !is_blank {
             // The cell holds a word for a missing label.
@@ -315,6 +291,22 @@ impl SheetImport {
         entry.history.record(reading);
         self.history.put(entry);
         Ok(())
+    }
+
+    /// The decision that follows from a line's new answer, unless it changes nothing.
+    fn merge_label(&mut self, row: &MatchedLine, label: KnownLabel) -> Option<KnownLabel> {
+        let Some(standing) = row.state.labels.iter().rfind(|known| known.item == label.item && !known.skipped) else {
+            return Some(label);
+        };
+        // The line showed its pseudo-label until the person first answered it.
+        let last_read = row.line.entry.history.last_reading().and_then(|last| self.try_read_answer(row, &last.cell));
+        let shown = label.shown.clone();
+        let base = last_read.unwrap_or_else(|| shown.clone());
+        let merged = row.state.merge_decision(KnownLabel { shown: base, ..label }, standing, true)?;
+        if !merged.rivals.is_empty() {
+            self.remark(ImportRemark::InConflict, row.line);
+        }
+        Some(KnownLabel { shown, ..merged })
     }
 
     fn accept_label(&mut self, row: &MatchedLine, cell: &str, label: KnownLabel) {
@@ -361,18 +353,5 @@ impl SheetImport {
         }
         let answer = self.try_read_answer(row, cell);
         answer.is_some() && answer == self.try_read_answer(row, last)
-    }
-
-    /// Whether a new cell is known to be later than the last of the row's `decisions`. A sheet is written with
-    /// undecided rows only, so at its first reading the decision counts as the later one.
-    fn is_latest(&self, row: &MatchedLine, decisions: usize) -> bool {
-        let entry = &row.line.entry;
-        let Some(last) = entry.history.last_reading() else { return false };
-        let Some(last_file) = &last.file else { return false };
-        let is_same_sheet = !entry.sheet.is_empty() || last_file.path == self.file.path;
-        let is_edit = !last.cell.is_empty() && !self.is_older_than_journal;
-        let is_current_copy = is_same_sheet && self.file.modified >= last_file.modified;
-        let has_no_decision_since = last.decisions == decisions;
-        is_current_copy && (has_no_decision_since || is_edit)
     }
 }
