@@ -41,7 +41,8 @@ cifar() {
 train() {
     local dir=$set/$1 file=$2
     shift 2
-    "$BIN/coordinator" train --model "$model" --data "$set/data/$file" --continue --progress plain --set run.dir="$dir" "$@"
+    "$BIN/coordinator" train --model "$model" --data "$set/data/$file" --continue --progress plain --set run.dir="$dir" \
+        --set sentinel.on_trip=note "$@"
 }
 
 # Writes SET/ROW.jsonl: the row's greedy answers to the test questions.

@@ -42,7 +42,7 @@ train() {
     # shellcheck disable=SC2086 # TRAIN_SETS is a list of arguments
     target/release/coordinator --config "$CONFIG" --workers "$WORKERS" --progress plain \
         --set model.path="$DIR/seed-model" --set data.train="$DIR/data/unlabelled.parquet" \
-        --set data.test="$DIR/data/test.parquet" --set run.dir="$DIR/train" ${TRAIN_SETS:-}
+        --set data.test="$DIR/data/test.parquet" --set run.dir="$DIR/train" --set sentinel.on_trip=note ${TRAIN_SETS:-}
 }
 
 stages=${1:-all}

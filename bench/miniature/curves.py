@@ -27,7 +27,7 @@ def lines(path):
 def run(data, own):
     """By figure its values over steps. Accuracy is that on the validation set; the rest is a mean over the steps since the last evaluation."""
     folder = OUT / "-".join([data, *own])
-    sets = [f"run.dir={folder}", f"run.steps={STEPS}", "optim.schedule=constant", f"eval.every={EVERY}", "eval.samples=8", "eval.temperature=0.7", "eval.questions=256", *own]
+    sets = [f"run.dir={folder}", f"run.steps={STEPS}", "optim.schedule=constant", "sentinel.on_trip=note", f"eval.every={EVERY}", "eval.samples=8", "eval.temperature=0.7", "eval.questions=256", *own]
     line = ["--config", "bench/miniature/run.toml", "--data", DATA / f"{data}.parquet", "--test", DATA / "validation.parquet", "--workers", "1", "--continue"]
     if not (folder / "report.json").exists():
         subprocess.run(["target/release/coordinator", *line, *(f"--set={s}" for s in sets)], check=True)

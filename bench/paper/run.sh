@@ -165,7 +165,7 @@ done
 say "train"
 coordinator plan "${training[@]}"
 once trained coordinator train "${training[@]}" --out "$out/run" --continue --engine-launch "$(serve "$model")"
-[ -e "$out/trained" ] || coordinator export "$out/run" --to "$out/trained" --dtype bf16
+[ -e "$out/trained" ] || coordinator export "$out/run" --to "$out/trained" --step last --dtype bf16
 
 # `evaluate NAME MODEL WHEN OPTION…` writes eval/NAME-WHEN.json, and each question's result beside it.
 evaluate() {

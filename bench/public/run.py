@@ -38,6 +38,7 @@ RESAMPLES = 10_000
 
 COMMON = ["cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0", "data.image_root=/"]
 TRAINING = ["run.epochs=1", "forgetting.check=false", "sentinel.drift=false", "objective.skip_flat_groups=true"]
+TRAINING += ["sentinel.on_trip=note"]
 PLAIN = ["view.count=1"]
 VARIANTS = {
     "scienceqa": ["view.count=1", "view.rotate_options=true", "teacher.samples=60", "teacher.temperature=0.7"],

@@ -12,7 +12,7 @@ from work import FIELDS, SCHEMA, SEEING, SMOLVLM, Table, Work, read_table
 # Teaches SmolVLM to write its own answers as one object. Without an adapter on the projector, its export can use the
 # cached image features.
 WRITER = ["objective.kind=sft", "run.steps=30", "rollout.prompts_per_step=4", "optim.learning_rate=5e-4"]
-MM_UPT = ["run.steps=16", "rollout.group_size=8"]
+MM_UPT = ["run.steps=16", "rollout.group_size=8", "sentinel.on_trip=note"]
 HEADER: list[object] = ["model", "measure", "receipts", "percent", "low", "high"]
 
 # A receipt's score from 0 to 1, or None if it has none.
@@ -29,7 +29,7 @@ def train(work: Work, name: str, options: list[str | Path], settings: list[str])
 
 def answer(work: Work, run: Path, split: str) -> Table:
     to = work.path(split, run.name)
-    work.run(to, ["answer", run, "--data", work.out / split, "--int8", "--set=data.image_root=", "--to", to])
+    work.run(to, ["answer", run, "--step=last", "--data", work.out / split, "--int8", "--set=data.image_root=", "--to", to])
     return read_table(to)
 
 

@@ -36,7 +36,9 @@ pub fn finish(dir: &Path, seed: u64, sets: &[String], config: Option<&Path>, wor
     } else {
         // Ports that are free, so that benchmarks can run side by side.
         let ports = ["listen", "http"].map(|key| format!("cluster.{key}=127.0.0.1:0"));
-        let own = [[format!("run.seed={seed}"), format!("run.dir={}", dir.display())], ports].concat();
+        let mut own = [[format!("run.seed={seed}"), format!("run.dir={}", dir.display())], ports].concat();
+        // A benchmark measures a method to its end, unless its `sets` say otherwise.
+        own.push("sentinel.on_trip=note".into());
         command.args(own.iter().chain(sets).flat_map(|set| ["--set", set]));
         if let Some(config) = config {
             command.arg("--config").arg(config);

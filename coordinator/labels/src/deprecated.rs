@@ -1,7 +1,7 @@
 //! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
 
 use crate::comparison::Judgement;
-use crate::evaluate::{EvalMetrics, Evaluation, Gain, Gains, Graded};
+use crate::evaluate::{EvalMetrics, Evaluation, Gain, Graded};
 use crate::inputs::RunInputs;
 use crate::scores::Candidates;
 use crate::teacher_answer::{Ballot, Response, TeacherAnswer};

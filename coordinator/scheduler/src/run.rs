@@ -23,7 +23,7 @@ pub struct RunState {
     /// Finished phases that belong to a version.
     pub(super) finished_phases: BTreeSet<Phase>,
     /// A version that is evaluated although the schedule would not.
-    requested_evaluation: Option<u64>,
+    pub(super) requested_evaluation: Option<u64>,
     /// Binding digests by version.
     pub(super) digests: BTreeMap<u64, String>,
     /// Newest version in the store.

@@ -211,9 +211,9 @@ impl CheckQuestions {
             // Adapters are merged, and bf16 would round away what they learned.
             config.train.precision = quorum_core::config::Precision::F32;
         }
-        // Greedy responses depend on no seed.
         // The check is part of the outcome, which is measured as the export will run.
         config.model.int8 = false;
+        // Greedy responses depend on no seed.
         config.run.seed = RunConfig::default().run.seed;
         config.data = make_rendered_data_section(&config.data, Path::new(""), true);
 

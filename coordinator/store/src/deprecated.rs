@@ -1,7 +1,6 @@
 //! Released names that have since changed, as deprecated aliases. Each module here is re-exported at its released path.
 
 use quorum_labels::outcome::Outcome;
-use std::path::Path;
 
 pub mod record {
     /// Renamed to [`crate::record::skipped`].

@@ -166,7 +166,7 @@ def train(
 ) -> dict[str, Any]:
     """Trains `model` without labels, and returns the run's report. Repeating the call resumes the run in `out`.
 
-    `recipe` names the method, such as "mm_upt_lora", or "ensemble_replay" with voters. `test` is labelled data on
+    `recipe` names the method, such as "mm_upt_lora". Voters imply "ensemble_replay". `test` is labelled data on
     which the gain is measured. Set `short_answers` if the model answers in a few words. `workers` is the number of
     rollout workers to start, by default one. The other arguments are those of `label`. The report is empty if a flag
     such as `--answers-only` stops the run before it trains.
@@ -205,7 +205,7 @@ def compare(
     *,
     by_labels: bool = False,
     csv: PathLike | None = None,
-    step: int | None = None,
+    step: int | Literal["last", "best"] | None = None,
     int8: bool = False,
     settings: Settings | None = None,
     flags: Sequence[str] = (),
@@ -236,7 +236,7 @@ def export(
     format: Literal["hf", "gguf"] | None = None,
     dtype: Literal["bf16", "f32", "f16", "q8_0"] | None = None,
     adapter: bool = False,
-    step: int | None = None,
+    step: int | Literal["last", "best"] | None = None,
     links: bool = False,
     flags: Sequence[str] = (),
     progress: bool = True,

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(240);
-const RUINOUS: [&str; 11] = [
+pub const RUINOUS: [&str; 11] = [
     "run.steps=16",
     "rollout.prompts_per_step=32",
     "rollout.group_size=4",

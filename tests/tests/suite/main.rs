@@ -12,6 +12,7 @@ mod command_name;
 mod compare;
 mod compatibility;
 mod damaged;
+mod defaults;
 mod drift;
 mod eval;
 mod exact;

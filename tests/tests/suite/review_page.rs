@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 /// A running review, which is killed when it is dropped.
 pub struct Page {
@@ -71,6 +72,13 @@ impl Page {
 
     pub fn finish(&self) {
         self.post(json!({"action": "finish"}));
+    }
+
+    /// Presses Ctrl-C, and waits for the end.
+    pub fn interrupt(mut self) {
+        quorum_tests::signal(self.child.id().cast_signed(), libc::SIGINT);
+        let has_ended = || self.child.try_wait().unwrap();
+        assert!(quorum_cluster::process::poll_for(Duration::from_secs(120), has_ended).is_some());
     }
 
     /// The error that an action gets.

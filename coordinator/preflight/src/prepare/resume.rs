@@ -5,7 +5,7 @@ use crate::prepare::general::DROPPED_REPLAY;
 use crate::prepare::inputs::open_inputs;
 use crate::prepare::label_limit::IMPLIED_LIMIT;
 use crate::prepare::model::Hashes;
-use crate::prepare::pixels::{PixelRule, REQUESTED_PIXELS};
+use crate::prepare::pixels::REQUESTED_PIXELS;
 use crate::prepare::{PrepareError, RunRequest, file_of};
 use quorum_core::config::{self, RunConfig};
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
@@ -127,7 +127,7 @@ pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
 pub fn check(stored: &Stored, request: &RunRequest, config: RunConfig) -> Result<RunConfig, PrepareError> {
     refuse_unusable_settings(stored, request, &config)?;
     let config = same_configuration(stored, config)?;
-    let opened = open_inputs(config.clone(), true, None, PixelRule::new(request.fits_images))?;
+    let opened = open_inputs(config.clone(), true, None, request)?;
     same_content(stored, &opened.hashes)?;
     Ok(config)
 }

@@ -1,19 +1,19 @@
 //! The card's section with the run's settings.
 
 use super::facts::Facts;
-use super::text::display_name;
-use quorum_core::config::{RunConfig, to_table};
+use quorum_core::config::RunConfig;
 use quorum_core::text::count;
 use quorum_store::record::escape::fenced;
+use quorum_store::record::shared::share_settings;
 use std::fmt::Write;
 use toml::{Table, Value};
 
 pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts) {
-    let mut shown = config.published();
-    shorten_paths(&mut shown);
-    let mut table = to_table(&shown).unwrap_or_default();
+    let mut config = config.clone();
+    config.run.dir.clear();
+    let mut table = share_settings(&config);
     table.remove("cluster");
-    remove_defaults(&mut table, &to_table(&RunConfig::default()).unwrap_or_default());
+    remove_defaults(&mut table, &share_settings(&RunConfig::default()));
     let text = toml::to_string(&table).unwrap_or_default();
 
     let _ = writeln!(
@@ -24,32 +24,6 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
         config.run.seed,
         fenced("toml", &text)
     );
-}
-
-/// Leaves out directories, which a published card should not reveal.
-fn shorten_paths(config: &mut RunConfig) {
-    config.run.dir = String::new();
-    let data = &mut config.data;
-    for path in [
-        &mut config.model.path,
-        &mut data.train,
-        &mut data.train_labels,
-        &mut data.test,
-        &mut data.image_root,
-        &mut config.teacher.run,
-        &mut config.forgetting.questions,
-    ] {
-        *path = display_name(path);
-    }
-    for function in &mut config.rollout.reward_functions {
-        *function = display_name(function);
-    }
-    for voter in &mut config.teacher.voters {
-        *voter = quorum_core::fusion::voter::name(voter);
-    }
-    for source in config.teacher.known_labels.iter_mut().chain(&mut config.replay.sources) {
-        *source = display_name(source);
-    }
 }
 
 /// Versions of rules stay, because theirs are the only defaults that a later release may change.

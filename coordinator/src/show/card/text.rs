@@ -1,6 +1,6 @@
 //! How a model card writes strings and paths.
 
-use std::path::Path;
+use quorum_store::record::shared::shorten_path;
 
 /// A string literal of YAML, Python, Jinja or Go.
 pub(crate) fn quote(text: &str) -> String {
@@ -10,16 +10,6 @@ pub(crate) fn quote(text: &str) -> String {
 /// A path's display name: the repository name if it is in the hub cache, else its last component.
 pub(crate) fn display_name(path: &str) -> String {
     let mut names = path.to_owned();
-    quorum_core::config::sources::edit(&mut names, |place| *place = name_place(place));
+    quorum_core::config::sources::edit(&mut names, |place| *place = shorten_path(place));
     names
-}
-
-fn name_place(path: &str) -> String {
-    if let Some(repository) = quorum_hub::named(path) {
-        return repository;
-    }
-    match Path::new(path).file_name() {
-        Some(name) => name.to_string_lossy().into_owned(),
-        None => path.to_owned(),
-    }
 }

@@ -21,7 +21,7 @@ With Helm before 3.17, the object is empty. It lacks fromToml, and only `tpl` ke
 
 {{/*
 A whole-number setting of the run, or 0 if it is not set: (dict "root" $ "key" "train.lora.rank")
-As in the coordinator, run.settings override run.config, which overrides its recipe, and voters imply `ensemble`.
+As in the coordinator, run.settings override run.config, which overrides its recipe, and voters imply `ensemble_replay`.
 */}}
 {{- define "quorum.setting" -}}
 {{- $run := .root.Values.run -}}
@@ -30,7 +30,7 @@ As in the coordinator, run.settings override run.config, which overrides its rec
 
 {{- $voters := include "quorum.valueAt" (dict "tables" $config "key" "teacher.voters") -}}
 {{- if hasKey $settings "teacher.voters" }}{{ $voters = get $settings "teacher.voters" }}{{ end -}}
-{{- $name := get $config "recipe" | default (ternary "" "ensemble" (has $voters (list "" "[]"))) -}}
+{{- $name := get $config "recipe" | default (ternary "" "ensemble_replay" (has $voters (list "" "[]"))) -}}
 {{- $text := .root.Files.Get (printf "files/recipes/%s.toml" (toString $name | replace "-" "_")) -}}
 {{- $recipe := include "quorum.toml" (dict "root" .root "text" $text) | fromJson -}}
 

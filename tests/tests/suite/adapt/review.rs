@@ -209,3 +209,17 @@ fn known_labels_reach_a_teacher_that_votes_without_a_list() {
     let response = teacher_answers(&project.at("run"), "pool")[&1].response.clone().unwrap();
     assert!(response.text.to_lowercase().contains("green"), "{response:?}");
 }
+
+#[test]
+fn the_teachers_run_brings_its_review() {
+    let project = Project::new();
+    project.output_of(&format!("{ADAPT} --answers-only --out teacher"));
+    let page = Page::open(&project, "teacher");
+    for row in 0..ROWS {
+        page.pick(&format!("row {row}"), COLOURS[(row + 1) % 3]);
+    }
+    drop(page);
+    project.train("student", &format!("{ADAPT} --set teacher.run=teacher --set run.steps=1"));
+    let expected = Vec::from_iter((0..ROWS).map(|row| Some(COLOURS[(row + 1) % 3].to_owned())));
+    assert_eq!(pseudo_labels(&project.at("student")), expected);
+}

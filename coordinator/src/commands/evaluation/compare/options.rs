@@ -9,7 +9,7 @@ pub struct CompareOptions {
     /// Run directory. --data names the held-out questions. Default: the run's test data.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: PathBuf,
-    /// Step of the checkpoint, or `best` for the highest held-out accuracy. Default: the newest.
+    /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
     #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
     /// Compare the pseudo-labels with the start model's answers, as for a run without a checkpoint.

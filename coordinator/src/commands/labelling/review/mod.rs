@@ -59,7 +59,7 @@ fn parse_share(text: &str) -> Result<f64, &'static str> {
 pub(crate) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<()> {
     let dir = &find_any_run(&options.run).unwrap_or_else(|| options.run.clone());
     crate::labelling::fingerprint::warn_of_unread_work(dir);
-    let (mut on_disk, mut opened) = RunOnDisk::open(dir, run.data.as_deref())?;
+    let (mut on_disk, opened) = RunOnDisk::open(dir, run.data.as_deref())?;
     let protected = Inputs::from_config(&opened.inputs.config).run(dir);
     let _lock = work_dir::lock(&dir.join(REVIEW), "lock")
         .with_context(|| format!("cannot write to {}; review a writable copy of the run", dir.display()))?

@@ -13,7 +13,7 @@ use crate::answers::synthesis::Summary;
 use crate::runs::json::read_json;
 use crate::runs::subrun::{Subruns, run_quietly};
 use anyhow::{Context, ensure};
-use quorum_core::config;
+use quorum_core::config::{self, exported, load_resolved};
 use quorum_store::rundir::{CONFIG, REPORT};
 use std::path::{Path, PathBuf};
 

@@ -1,48 +1,12 @@
 //! Nested objects and lists, on the manual's invoice: the vote, each format of the output, and corrections.
 
-use super::Project;
+use super::invoice::{LABEL, VOTERS, label, list_amounts, open_form, project, run_to_line};
 use crate::review_page::Page;
 use quorum_tests::chat::{message, serve};
-use quorum_tests::repository;
 use serde_json::{Value, json};
 use std::fs;
 
-const LABEL: &str = "label invoices --schema invoice.json";
-const VOTERS: &str = "--voter a.jsonl --voter b.jsonl --voter c.jsonl";
 const AMOUNTS: [f64; 4] = [98.0, 168.4, 119.85, 876.0];
-
-fn project() -> Project {
-    let project = Project::new();
-    fs::create_dir(project.at("invoices")).unwrap();
-    for name in ["invoices/0142.pdf", "invoice.json", "a.jsonl", "b.jsonl", "c.jsonl"] {
-        fs::copy(repository().join("docs/invoice").join(name), project.at(name)).unwrap();
-    }
-    project
-}
-
-fn label(to: &str) -> Project {
-    let project = project();
-    project.output_of(&format!("{LABEL} {VOTERS} --to {to}"));
-    project
-}
-
-/// The line that a command writes, and what it says.
-fn run_to_line(project: &Project, command: &str) -> (Value, String) {
-    _ = fs::remove_file(project.at("line.jsonl"));
-    _ = fs::remove_dir_all(project.at("line.jsonl.run"));
-    let said = project.output_of(&format!("{command} --to line.jsonl"));
-    (project.lines("line.jsonl").remove(0), said)
-}
-
-fn list_amounts(line: &Value) -> Vec<f64> {
-    line["items"].as_array().unwrap().iter().map(|item| item["amount"].as_f64().unwrap()).collect()
-}
-
-fn open_form(project: &Project, file: &str) -> (Page, Value) {
-    let page = Page::start(&mut project.command(&format!("review {file}")));
-    let form = page.post(json!({"action": "state", "as_form": true}))["document"].take();
-    (page, form)
-}
 
 /// Confirms another vendor, and rows such as `name;quantity;amount`.
 fn confirm(page: &Page, form: &Value, rows: &[&str]) -> Value {

@@ -1,9 +1,13 @@
 //! A document is a row, and its pages are its images.
 
+mod interleaved;
+mod invoice;
 mod line_items;
+mod merging;
 mod on_demand;
 mod pdf;
 mod rendering;
+mod replaced;
 mod student;
 mod tool_output;
 

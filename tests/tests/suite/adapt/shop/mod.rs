@@ -3,6 +3,7 @@
 mod ballots;
 mod decisions;
 mod edits;
+mod merging;
 mod sequences;
 
 use super::Project;

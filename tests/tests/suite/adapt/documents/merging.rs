@@ -1,0 +1,142 @@
+//! The sheet and the form are merged cell by cell, whichever comes first.
+
+use super::Project;
+use super::invoice::{Form, LABEL, LAMP, PAPER, Sheet, TOTAL, VOTERS, label, list_amounts, run_to_line};
+use crate::review_page::Page;
+use serde_json::json;
+use std::fs;
+use std::io::{Cursor, Write, read_to_string};
+
+const FROM_FORM: [(&str, &str); 2] = [(PAPER, "11"), ("Pen", "55")];
+const MERGED: [f64; 5] = [11.0, 168.4, 33.0, 876.0, 55.0];
+
+fn read_part(project: &Project, name: &str) -> String {
+    let mut book = zip::ZipArchive::new(fs::File::open(project.at("out.xlsx")).unwrap()).unwrap();
+    read_to_string(book.by_name(name).unwrap()).unwrap()
+}
+
+/// Saves the workbook with these parts replaced or added.
+fn save_parts(project: &Project, parts: &[(&str, String)]) {
+    let mut book = zip::ZipArchive::new(Cursor::new(fs::read(project.at("out.xlsx")).unwrap())).unwrap();
+    let mut saved = zip::ZipWriter::new(fs::File::create(project.at("out.xlsx")).unwrap());
+    for index in 0..book.len() {
+        let file = book.by_index_raw(index).unwrap();
+        if parts.iter().all(|(name, _)| name.as_bytes() != file.name_raw()) {
+            saved.raw_copy_file(file).unwrap();
+        }
+    }
+    for (name, xml) in parts {
+        saved.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
+        saved.write_all(xml.as_bytes()).unwrap();
+    }
+    saved.finish().unwrap();
+}
+
+fn edit_lamp_in_workbook(project: &Project) {
+    let items = "xl/worksheets/sheet2.xml";
+    save_parts(project, &[(items, read_part(project, items).replace("<v>119.85</v>", "<v>33</v>"))]);
+}
+
+#[test]
+fn the_form_and_then_the_workbook_keep_all_changes() {
+    for finishes in [true, false] {
+        let project = label("out.xlsx");
+        let page = Page::open(&project, "out.xlsx");
+        Form::load(&page).confirm(&page, &FROM_FORM);
+        edit_lamp_in_workbook(&project);
+        if finishes {
+            page.finish();
+        } else {
+            page.interrupt();
+            project.output_of(&format!("{LABEL} {VOTERS} --to out.xlsx --continue"));
+        }
+        assert_eq!(list_amounts(&run_to_line(&project, &format!("{LABEL} --voter out.xlsx")).0), MERGED);
+    }
+}
+
+#[test]
+fn the_workbook_and_then_the_form_keep_all_changes() {
+    for reloads in [true, false] {
+        let project = label("out.xlsx");
+        let page = Page::open(&project, "out.xlsx");
+        let stale = Form::load(&page);
+        edit_lamp_in_workbook(&project);
+        (if reloads { Form::load(&page) } else { stale }).confirm(&page, &FROM_FORM);
+        page.finish();
+        assert_eq!(list_amounts(&run_to_line(&project, "export out.xlsx").0), MERGED);
+    }
+}
+
+#[test]
+fn an_edit_of_the_items_file_alone_counts_after_the_review_was_stopped() {
+    let project = label("out.csv");
+    let page = Page::open(&project, "out.csv");
+    Form::load(&page).confirm(&page, &FROM_FORM);
+    page.interrupt();
+    fs::write(project.at("out.items.csv"), project.read("out.items.csv").replace("119.85", "33")).unwrap();
+    Page::open(&project, "out.csv").finish();
+    assert_eq!(Sheet::open(&project).list_amounts(), MERGED);
+}
+
+#[test]
+fn two_values_for_one_cell_are_both_shown_until_a_person_chooses() {
+    for cell in [LAMP, TOTAL] {
+        for is_sheet_first in [true, false] {
+            let project = label("out.csv");
+            let page = Page::open(&project, "out.csv");
+            let form = Form::load(&page);
+            let mut sheet = Sheet::open(&project);
+            if is_sheet_first {
+                sheet.edit(&project, cell, "777");
+            }
+            form.confirm(&page, &[(cell, "888")]);
+            sheet.edit(&project, cell, "777");
+
+            let state = page.post(json!({"action": "finish", "as_form": true}));
+            assert!(state["next_step"].is_null(), "{state}");
+            let error = &Sheet::open(&project).documents[0]["error"];
+            let (_, said) = run_to_line(&project, "export out.csv");
+            assert!(said.contains("0142.pdf has a conflict"), "{said}");
+            for shown in [&state["document"]["conflicts"].to_string(), error, &said] {
+                assert!(shown.contains("777” in the sheet") && shown.contains("888” in the review"), "{shown}");
+            }
+
+            assert_eq!(Form::load(&page).confirm(&page, &[(cell, "888")])["conflicts"], 0);
+            page.finish();
+            let line = run_to_line(&project, "export out.csv").0.to_string();
+            assert!(line.contains(":888") && !line.contains("conflict"), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_letter_among_the_digits_is_refused() {
+    let project = label("out.csv");
+    let page = Page::open(&project, "out.csv");
+    for cell in [TOTAL, LAMP] {
+        let state = Form::load(&page).confirm(&page, &[(cell, "19x")]);
+        assert!(state["refused"]["reason"].as_str().unwrap().contains("letter"), "{state}");
+    }
+}
+
+#[test]
+fn a_persons_own_sheet_outlasts_new_labels() {
+    let project = label("out.xlsx");
+    let sheet = r#"<sheet name="Notes" sheetId="9" r:id="rId99"/></sheets>"#;
+    let kind = "http://schemas.openxmlformats.org/officeDocument/2006/relationships/worksheet";
+    let link = format!(r#"<Relationship Id="rId99" Type="{kind}" Target="worksheets/sheet9.xml"/></Relationships>"#);
+    let notes = r#"<worksheet><sheetData><row r="1"><c r="A1"><v>4711</v></c></row></sheetData></worksheet>"#;
+    let links = "xl/_rels/workbook.xml.rels";
+    let parts = [
+        ("xl/workbook.xml", read_part(&project, "xl/workbook.xml").replace("</sheets>", sheet)),
+        (links, read_part(&project, links).replace("</Relationships>", &link)),
+        ("xl/worksheets/sheet9.xml", notes.to_owned()),
+    ];
+    save_parts(&project, &parts);
+
+    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.xlsx --continue"));
+    assert!(read_part(&project, "xl/worksheets/sheet9.xml").contains("4711"));
+    let (line, said) = run_to_line(&project, "export out.xlsx");
+    assert_eq!(list_amounts(&line), [98.0, 163.4, 119.85, 876.0]);
+    assert!(!said.contains("correction"), "{said}");
+}
