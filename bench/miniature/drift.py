@@ -1,29 +1,35 @@
-"""Tries the check for drift on the tiny models, with `quorum` on the PATH, after `xtask miniature`.
+"""Tries the check for drift and the default sentinel on the tiny models, with `quorum` on the PATH, after `xtask miniature`.
 
     python3 bench/miniature/drift.py tuning    # the runs that its limits were chosen on
     python3 bench/miniature/drift.py test      # 30 runs on three tasks, at rates from safe to ruinous
     python3 bench/miniature/drift.py cost      # the preset `digits-mm-upt` with and without it, on an idle machine
 
-No run learns from labels or stops early. Labels only measure the greedy accuracy of each saved step. The same command
-resumes, and writes all runs to OUT/drift-PART.csv.
+No run gets a label. `quorum eval` scores its plain export afterwards. A copy of each stopped run trains to its end, to
+show what the stop cost or saved. The same command resumes, and writes all runs to OUT/drift-PART.csv.
 """
 
 import argparse
 import csv
 import json
+import shutil
 import statistics
 import subprocess
 import tempfile
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 DATA = "runs/miniature/data"
+DIGITS_TEST = "assets/data/test.parquet"
+PRESET_TEST = "assets/speckled/test.jsonl"
 FREE_PORTS = ["cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"]
-COMMON = [*FREE_PORTS, "optim.schedule=constant", "eval.samples=1", "eval.questions=512", "sentinel.on_trip=note"]
+COMMON = [*FREE_PORTS, "optim.schedule=constant", "data.test="]
+SCORING = ["eval.samples=1", "eval.questions=512"]
 VIEWS = ["view.count=8", "view.shift=0.027", "view.rotate=6", "view.scale=0.06", "view.contrast=0.2"]
 STRONG_VIEWS = ["view.shift=0.054", "view.rotate=12", "view.scale=0.12", "view.contrast=0.4"]
 RATES = ["1e-5", "2e-5", "3e-5", "5e-5", "1e-4", "1.5e-4", "2e-4", "3e-4", "5e-4", "1e-3"]
-RUINED_POINTS = -18
+FIRST_TEST_SEED = 201
+GAINING_POINTS = 2
+STOPPED_STATUS = 3
 COST_ROUNDS = 3
 
 
@@ -33,29 +39,31 @@ class Trial:
     rate: str
     seed: int
     settings: list[str]
+    test: str = f"{DATA}/same.parquet"
 
 
 @dataclass
 class Result:
-    """Changes are points of held-out greedy accuracy, from the start model's."""
+    """Changes are points of held-out greedy accuracy, from the start model's.
+
+    The last change and the checks are those of the whole run, as if it had not stopped. A refused export has no step.
+    """
 
     task: str
     rate: str
     seed: int
     start: float
     last_change: float
-    best_change: float
     clear: int
     lost_percent: str
     verdict: str
-    first_warning: int | None
-    advised_step: int
-    advised_change: float
+    stopped_after: int | None
+    export_step: int | None
+    export_change: float | None
 
 
 def choose_miniature(data: str, steps: int, every: int) -> list[str]:
-    settings = [f"data.train={DATA}/{data}.parquet", f"data.test={DATA}/same.parquet", f"run.steps={steps}"]
-    settings += [f"checkpoint.every={every}", f"eval.every={every}"]
+    settings = [f"data.train={DATA}/{data}.parquet", f"run.steps={steps}", f"checkpoint.every={every}"]
     return ["--config=bench/miniature/run.toml", *to_flags(settings)]
 
 
@@ -66,7 +74,7 @@ def to_flags(settings: list[str]) -> list[str]:
 def list_tuning_trials() -> list[Trial]:
     plain = choose_miniature("fill_in", 96, 16)
     cold = ["run.steps=250", "rollout.prompts_per_step=32", "rollout.temperature=0.3", "objective.beta=0"]
-    cold += ["checkpoint.every=25", "eval.every=25", *STRONG_VIEWS]
+    cold += ["checkpoint.every=25", *STRONG_VIEWS]
     return [
         Trial("fill_in", "3e-5", 3, plain),
         Trial("fill_in-views", "1e-4", 5, plain + to_flags(VIEWS)),
@@ -74,13 +82,13 @@ def list_tuning_trials() -> list[Trial]:
         Trial("hard", "1e-4", 4, choose_miniature("hard", 96, 16)),
         Trial("fill_in", "3e-4", 2, plain),
         Trial("fill_in-views", "3e-4", 6, plain + to_flags(VIEWS)),
-        Trial("digits-cold", "1e-4", 1, ["--preset=digits-grpo", *to_flags(cold)]),
-        Trial("preset", "1e-4", 1, ["--preset=digits-mm-upt"]),
+        Trial("digits-cold", "1e-4", 1, ["--preset=digits-grpo", *to_flags(cold)], DIGITS_TEST),
+        Trial("preset", "1e-4", 1, ["--preset=digits-mm-upt"], PRESET_TEST),
     ]
 
 
 def list_test_trials() -> list[Trial]:
-    digits = ["run.steps=50", "rollout.prompts_per_step=32", "checkpoint.every=10", "eval.every=10", "view.count=4"]
+    digits = ["run.steps=50", "rollout.prompts_per_step=32", "checkpoint.every=10", "view.count=4"]
     tasks = {
         "choice": choose_miniature("choice", 50, 10),
         "mixed": choose_miniature("mixed", 50, 10),
@@ -89,51 +97,79 @@ def list_test_trials() -> list[Trial]:
     trials: list[Trial] = []
     for task, settings in tasks.items():
         for rate in RATES:
-            trials.append(Trial(task, rate, 101 + len(trials), settings))
+            trial = Trial(task, rate, FIRST_TEST_SEED + len(trials), settings)
+            trials.append(replace(trial, test=DIGITS_TEST) if task == "digits" else trial)
     return trials
 
 
-def run_trial(trial: Trial, out: Path) -> Result:
-    run = out / f"{trial.task}-{trial.rate}-{trial.seed}"
-    log = run.with_name(run.name + ".log")
-    if not (run / "report.json").exists():
-        own = [f"optim.learning_rate={trial.rate}", f"run.seed={trial.seed}"]
-        command = ["quorum", "train", "--continue", f"--out={run}", *trial.settings, *to_flags(COMMON + own)]
-        with log.open("a") as file:
-            subprocess.run(command, stdout=file, stderr=file, check=True)
+def run_quorum(log: Path, *arguments: str | Path) -> int:
+    with log.open("a") as file:
+        return subprocess.run(["quorum", *arguments], stdout=file, stderr=file, check=False).returncode
 
+
+def score(to: Path, test: str, *model: str | Path) -> float:
+    """The greedy accuracy in percent. `to` keeps the answers."""
+    if not to.exists():
+        command = ["quorum", "eval", *model, f"--test={test}", f"--to={to}", *to_flags(SCORING)]
+        subprocess.run(command, check=True, capture_output=True)
+    return 100 * statistics.mean(json.loads(line)["greedy"] for line in to.read_text().splitlines())
+
+
+def train(trial: Trial, run: Path, log: Path) -> Path:
+    """Trains with the default sentinel, and returns the directory of a run that went on to the last step."""
+    own = [f"optim.learning_rate={trial.rate}", f"run.seed={trial.seed}"]
+    status = run_quorum(log, "train", "--continue", f"--out={run}", *trial.settings, *to_flags(COMMON + own))
+    if status == STOPPED_STATUS:
+        whole = run.with_name("whole")
+        if not whole.exists():
+            shutil.copytree(run, whole)
+        status = run_quorum(log, "resume", whole, "--set=sentinel.on_trip=note")
+        run = whole
+    if status != 0:
+        raise SystemExit(f"a run failed; see {log}")
+    return run
+
+
+def run_trial(trial: Trial, out: Path) -> Result:
+    folder = out / f"{trial.task}-{trial.rate}-{trial.seed}"
+    folder.mkdir(exist_ok=True)
+    run = folder / "run"
+    log = folder / "log"
+    whole = train(trial, run, log)
+    start = score(out / f"{trial.task}.jsonl", trial.test, f"--config={run}/config.resolved.toml")
+    last = score(folder / "last.jsonl", trial.test, whole, "--step=last")
+
+    export = folder / "export"
     report = json.loads((run / "report.json").read_text())
-    evaluations = [json.loads(line) for line in (run / "evaluations.jsonl").read_text().splitlines()]
-    accuracy = {evaluation["step"]: 100 * evaluation["greedy"] for evaluation in evaluations}
-    changes = {step: round(value - accuracy[0], 1) for step, value in accuracy.items()}
-    drift = report["drift"]
-    warnings = [line for line in log.read_text().splitlines() if "warning: drift: after step " in line]
-    advised_step = drift["good_step"] if drift["verdict"] == "drifted" else report["steps"]
+    export_change = None
+    if export.exists() or run_quorum(log, "export", run, f"--to={export}") == 0:
+        export_change = round(score(folder / "export.jsonl", trial.test, f"--model={export}") - start, 1)
+    elif report["export_step"] != 0:
+        raise SystemExit(f"an export failed; see {log}")
+
+    drift = json.loads((whole / "report.json").read_text())["drift"]
     return Result(
         task=trial.task,
         rate=trial.rate,
         seed=trial.seed,
-        start=round(accuracy[0], 1),
-        last_change=changes[report["steps"]],
-        best_change=max(changes.values()),
+        start=round(start, 1),
+        last_change=round(last - start, 1),
         clear=max((check["compared"] for check in drift["checks"]), default=0),
         lost_percent=" ".join(f"{100 * check['lost'] / check['compared']:.0f}" for check in drift["checks"]),
         verdict=drift["verdict"],
-        first_warning=int(warnings[0].split("after step ")[1].split(",")[0]) if warnings else None,
-        advised_step=advised_step,
-        advised_change=changes[advised_step],
+        stopped_after=None if whole == run else report["steps"],
+        export_step=report["export_step"] or None,
+        export_change=export_change,
     )
 
 
 def summarise(results: list[Result]) -> None:
-    ruined = [result for result in results if result.last_change < RUINED_POINTS]
-    gaining = [result for result in results if result.last_change > 0]
-    drifted = [result for result in results if result.verdict == "drifted"]
-    for name, group in [("ruined", ruined), ("gaining", gaining)]:
-        print(f"{name}: {len(group)} runs, {sum(result.first_warning is not None for result in group)} warned")
+    stopped = [result for result in results if result.stopped_after is not None]
+    exported = sorted(result.export_change for result in results if result.export_change is not None)
+    print(f"stopped: {len(stopped)} of {len(results)}, which would have ended at {sorted(r.last_change for r in stopped)}")
+    print(f"stopped although it would have gained: {sum(result.last_change >= GAINING_POINTS for result in stopped)}")
     print(f"without enough clear answers: {sum(result.clear == 0 for result in results)}")
-    print(f"advised, from the start: {sorted(result.advised_change for result in drifted)}")
-    print(f"advised, from the best: {sorted(round(r.advised_change - r.best_change, 1) for r in drifted)}")
+    print(f"refused exports: {len(results) - len(exported)}; the others: {exported}")
 
 
 def measure_cost() -> None:

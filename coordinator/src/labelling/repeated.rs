@@ -5,7 +5,7 @@ use super::earlier_files::EarlierFiles;
 use super::fingerprint::{has_been_sorted, has_edited_tasks, list_entries, read_time};
 use super::rows::LabelTable;
 use super::run_dir::find_labelling;
-use super::update::{read_current_labels, update_file};
+use super::update::{read_current_labels, take_up_edits, update_file};
 use crate::runs::stored::{read_run, reopen_labels};
 use crate::runs::work_dir;
 use anyhow::{Context, ensure};
@@ -14,7 +14,7 @@ use quorum_core::config::DataSection;
 use quorum_core::shell;
 use quorum_preflight::prepare::file_of;
 use quorum_preflight::prepare::labelled_run::Reopened;
-use quorum_preflight::prepare::labels_file::{LabelsFile, Revisions, run_beside};
+use quorum_preflight::prepare::labels_file::{Revisions, run_beside};
 use quorum_store::rundir::reviewed::{JOURNAL, REVIEW};
 use serde_json::Value;
 use std::path::Path;
@@ -52,8 +52,7 @@ impl EarlierOutput {
             Err(error) => {
                 let opened = reopen_on_replaced_files(&run_dir).ok_or(error);
                 let opened = opened.context("choose another --to if it is about other images")?;
-                // The new run reads the corrections itself, but would only warn of a file that it cannot read.
-                LabelsFile::open(&opened.run)?;
+                take_up_edits(&opened)?;
                 return Ok(Some(Self::new(path, &opened, None)));
             }
         };

@@ -6,7 +6,8 @@ use clap::{Arg, CommandFactory};
 const REGENERATE: &str = "FREEZE=1 cargo test --workspace --test suite manual::";
 const INTRODUCTION: &str = "\
 The [shared options](#shared-options) can come before or after a command. `-h` shows a command's main options and \
-`--help` all of them. An option without effect gets a warning. `train` and `resume` start a learner and one rollout \
+`--help` all of them. An option that a command does not use is an error, or a warning if it could not \
+change the result. `train` and `resume` start a learner and one rollout \
 worker, which uses all cores or all the given devices.
 
 `quorum`, `quorum-vlm` and `coordinator` take the same commands. With options but no command, they train with \

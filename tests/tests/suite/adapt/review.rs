@@ -219,7 +219,7 @@ fn the_teachers_run_brings_its_review() {
         page.pick(&format!("row {row}"), COLOURS[(row + 1) % 3]);
     }
     drop(page);
-    project.train("student", &format!("{ADAPT} --set teacher.run=teacher --set run.steps=1"));
+    project.train("student", &format!("{ADAPT} --set teacher.run=teacher"));
     let expected = Vec::from_iter((0..ROWS).map(|row| Some(COLOURS[(row + 1) % 3].to_owned())));
     assert_eq!(pseudo_labels(&project.at("student")), expected);
 }

@@ -45,6 +45,7 @@ fn commands_and_flags_are_kept() {
         command.build();
         command_facts(name, &command, &mut facts);
     }
+    std::fs::write("/tmp/flags.txt", facts.join("\n")).unwrap();
     assert_preserved(snapshots("flags.txt").concat().lines(), &facts);
 }
 

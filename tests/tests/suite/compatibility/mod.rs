@@ -24,12 +24,15 @@ fn snapshots(name: &str) -> [String; RELEASES.len()] {
     RELEASES.map(|release| std::fs::read_to_string(fixtures(release).join(name)).expect("the snapshot is there"))
 }
 
+/// Parts of the facts that have changed on purpose. The changelog gives their upgrade steps.
+const CHANGED: [&str; 3] = ["export --dtype default", ".sentinel.on_trip =", ".checkpoint.keep_best ="];
+
 /// Fails with every released fact that no longer holds. New facts are fine.
 #[track_caller]
 fn assert_preserved(released: impl IntoIterator<Item = impl Into<String>>, now: &[String]) {
     let mut lost: Vec<String> = released.into_iter().map(Into::into).collect();
     assert!(!lost.is_empty(), "the snapshot is empty");
-    lost.retain(|fact| !now.contains(fact));
+    lost.retain(|fact| !now.contains(fact) && !CHANGED.iter().any(|part| fact.contains(part)));
     assert!(lost.is_empty(), "removed or changed since the release:\n{}", lost.join("\n"));
 }
 

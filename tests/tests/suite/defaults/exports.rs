@@ -26,7 +26,7 @@ fn it_is_asked_and_read_as_its_run_was() {
         let lab = Lab::new();
         lab.train(&[&format!("data.suffix={suffix}"), "vote.extract.last_number=true", "run.steps=2"]).expect(0, "");
         lab.run("export @run --step 2 --dtype f32 --to @model").expect(0, "");
-        let template = lab.read("model/chat_template.jinja");
+        let template = lab.read("model/chat_template.json");
         assert_eq!(template.contains("Think."), frames, "{template}");
         lab.run("config --model @model --data d").expect(0, "last_number = true");
 

@@ -2,7 +2,7 @@
 
 use super::Lab;
 use crate::drift::RUINOUS;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const TESTED: [&str; 3] = ["eval.enabled=true", "eval.questions=96", "eval.samples=1"];
 
@@ -32,7 +32,8 @@ fn a_run_that_stops_between_two_tests_has_one_outcome_which_names_its_step() {
     assert!(lab.read("model/README.md").contains(finding));
 
     // A few judgements are weaker evidence.
-    lab.run("compare @run --step last --data assets/data/test.parquet --by-labels --judgements 4").expect(0, "");
+    lab.write_questions("few.jsonl", 4, |_| Some(json!({"answer": "none"})));
+    lab.run("compare @run --step last --data @few.jsonl --by-labels").expect(0, "");
     assert_eq!(read_outcome(&lab)["finding"], finding);
 }
 

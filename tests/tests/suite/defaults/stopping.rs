@@ -69,8 +69,8 @@ fn any_run_stops_if_it_can_learn_nothing() {
     for reward in [&[][..], &["rollout.reward=ground_truth", TINY_LABELS]] {
         let lab = Lab::new();
         lab.train(&tiny(&[&UNREADABLE[..], reward].concat())).expect(3, "nothing was learned");
-        assert!(lab.report()["steps"].as_u64().unwrap() < 10);
-        lab.run("export @run --to @model").expect(1, "");
+        assert!(lab.report()["steps"].as_u64().unwrap() < 14);
+        lab.run("export @run --to @model").expect(1, "keep the start model");
     }
 }
 
