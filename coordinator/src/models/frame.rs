@@ -16,7 +16,7 @@ pub(crate) fn find_frame(data: &DataSection) -> PromptFrame {
     frame
 }
 
-/// The template's text alone, or `None` if it shows other columns.
+/// The template's text alone, or `None` if it shows other columns, or puts text before an image.
 pub(crate) fn find_template_frame(data: &DataSection) -> Option<PromptFrame> {
     if let Some(schema) = Schema::from_section(data) {
         return Some(PromptFrame { question: schema.prompt(), ..PromptFrame::default() });
@@ -27,7 +27,10 @@ pub(crate) fn find_template_frame(data: &DataSection) -> Option<PromptFrame> {
     }
 
     let text = template.render(|column| (column != "none").then(|| Shown::Text(QUESTION.to_owned())));
-    let text = text.replace(IMAGE_PLACEHOLDER, "");
+    let text = text.trim_start_matches(IMAGE_PLACEHOLDER);
+    if text.contains(IMAGE_PLACEHOLDER) {
+        return None;
+    }
     match Vec::from_iter(text.split(QUESTION))[..] {
         [question] => Some(PromptFrame { question: question.to_owned(), ..PromptFrame::default() }),
         [before, after] => Some(PromptFrame { before: before.into(), after: after.into(), question: String::new() }),
@@ -46,6 +49,7 @@ mod tests {
             ("{question}{none}", ["", "!", ""]),
             ("<image>\nQ {{x}}: {question:trim}\nA:", ["\nQ {x}: ", "\nA:!", ""]),
             ("Which fruit?", ["", "!", "Which fruit?"]),
+            ("{question}\n<image>", ["", "!", ""]),
             ("Hint: {hint}\n{question}", ["", "!", ""]),
         ] {
             let data = DataSection { template: template.into(), suffix: "!".into(), ..DataSection::default() };

@@ -110,7 +110,8 @@ fn the_best_checkpoint_and_those_of_every_nth_step_stay() {
     let dir = tempfile::tempdir().unwrap();
     let set =
         ["run.steps=7", "checkpoint.every=1", "checkpoint.keep_every=3", "checkpoint.keep_best=true", "eval.every=1"];
-    run(dir.path(), &set, || {});
+    // The sentinel would keep a checkpoint too.
+    run(dir.path(), &[&set[..], &["sentinel.on_trip=note"]].concat(), || {});
     let evaluations = recover(&history(dir.path()), None).unwrap().evaluations;
     let greedy = |step: u64| evaluations[&step].metrics(fake::TEST as u32).unwrap().greedy;
     // The last checkpoint is evaluated only after the last commit, and so after the last pruning.

@@ -151,6 +151,12 @@ impl Sentinel {
         first.iter().any(|r| r.rule == reason.rule && (r.rule != "dropped" || r.level == Level::Failing))
     }
 
+    /// Why the steps so far show a collapse, however few they are.
+    pub fn find_collapse(&self, config: &RunConfig) -> Option<Reason> {
+        let reasons = assess_steps(&self.points, &self.fields, &[], config).reasons;
+        reasons.into_iter().find(|reason| reason.level == Level::Collapsing)
+    }
+
     /// Whether no step has had anything to train on. Distillation needs no rewards that differ.
     pub fn has_learned_nothing(&self, config: &RunConfig) -> bool {
         !config.objective.distils() && NoSignal::find(&self.points, config).is_some()

@@ -170,9 +170,10 @@ fn supervised_training_takes_the_labels_in_the_data_and_refuses_data_without_any
 fn the_best_step_is_saved_named_and_exported_and_its_responses_are_kept() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
-    // Such a learning rate ruins the model, so an early step is the best.
+    // Such a rising learning rate harms the model, so an early step is the best.
     let own = ["run.steps=6", "eval.every=1", "eval.questions=32", "checkpoint.every=100", "checkpoint.keep_best=true"];
-    let sets = tiny(&[&own[..], &["optim.learning_rate=0.006", "rollout.reward=random"]].concat());
+    let sets =
+        tiny(&[&own[..], &["optim.learning_rate=0.012", "optim.warmup_steps=50", "rollout.reward=random"]].concat());
     let log = finish(&dir, &mut small(&dir, 1, &sets));
 
     let evaluations = read_lines(&dir.join("evaluations.jsonl"));

@@ -30,14 +30,14 @@ fn a_checkpoint_answers_as_it_did_in_its_run_and_is_compared_on_the_same_questio
     let other = eval(&["eval", run, "--against", second, "--test", "assets/data/test.parquet"]).unwrap_err();
     assert!(other.contains("an evaluation of other questions"), "{other}");
 
-    let warns_of_prompt = |flags: &[&str]| {
+    let is_not_comparable = |flags: &[&str]| {
         let out = coordinator(&["eval", "--against", second]).args(flags).output().unwrap();
         assert!(out.status.success(), "{out:?}");
-        String::from_utf8_lossy(&out.stderr).contains("another prompt")
+        String::from_utf8_lossy(&out.stdout).contains("not comparable")
     };
     let config = format!("{run}/config.resolved.toml");
-    assert!(!warns_of_prompt(&["--config", &config]));
-    assert!(warns_of_prompt(&["--config", &config, "--set", "data.suffix=Why?"]));
+    assert!(!is_not_comparable(&["--config", &config]));
+    assert!(is_not_comparable(&["--config", &config, "--set", "data.suffix=Why?"]));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_model_that_got_worse_is_called_so_by_report_card_and_export() {
         ["run.steps=1", "optim.learning_rate=0.1", "optim.warmup_steps=0", "eval.questions=24", "eval.samples=1"];
     let report = quorum_tests::Cluster::fresh(&dir, 1, &ruinous).finish(std::time::Duration::from_secs(180));
     assert_eq!(report["outcome"]["level"], "worse", "{report}");
-    let export = coordinator(&["export"]).arg(&dir).arg("--to").arg(&model).output().unwrap();
+    let export = coordinator(&["export", "--step=1"]).arg(&dir).arg("--to").arg(&model).output().unwrap();
     assert!(String::from_utf8_lossy(&export.stderr).contains("measured as worse"), "{export:?}");
     assert!(std::fs::read_to_string(model.join("README.md")).unwrap().contains("Result: **worse**"));
 }

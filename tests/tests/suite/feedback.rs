@@ -69,14 +69,17 @@ fn a_worker_is_announced_and_one_at_the_dashboard_is_told_so() {
 }
 
 #[test]
-fn a_run_that_learned_nothing_leads_with_that_and_its_export_warns() {
+fn a_run_that_learned_nothing_leads_with_that_and_is_not_exported() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("run");
     let summary = stdout(&mut small(&dir, 1, &tiny(&["run.steps=2", "rollout.max_new_tokens=3"])));
-    assert!(summary.starts_with("nothing was learned: 100 % of the responses were cut off"), "{summary}");
+    assert!(summary.starts_with("nothing was learned: up to step 2, 100 % of the responses were cut off"), "{summary}");
     assert!(summary.contains("rollout.max_new_tokens") && !summary.contains("quorum export"), "{summary}");
     assert_eq!(report(&dir)["outcome"]["level"], "cannot_tell");
-    let warning = read_stderr(coordinator(&["export"]).arg(&dir).arg("--to").arg(scratch.path().join("model")));
+    let mut export = coordinator(&["export"]);
+    export.arg(&dir).arg("--to").arg(scratch.path().join("model"));
+    assert!(read_stderr(&mut export).contains("has not changed its start model"));
+    let warning = read_stderr(export.arg("--step=2"));
     assert!(warning.contains("warning: nothing was learned"), "{warning}");
     let card = fs::read_to_string(scratch.path().join("model/README.md")).unwrap();
     assert!(card.contains("Result: **nothing was learned**"), "{card}");

@@ -59,7 +59,7 @@ fn a_run_refuses_what_it_cannot_use_before_it_changes() {
         let extend = format!("extend @run --steps 3 {workers}");
         scene.refuses(&format!("{extend} --data assets/data/validation.parquet"), "the content of --data changed");
         scene.refuses(&format!("{extend} --set optim.learning_rate=0.5"), "optim.learning_rate (was");
-        scene.refuses(&format!("{extend} --set run.steps=2"), "run.steps (was 3, is 2)");
+        scene.refuses(&format!("{extend} --set run.steps=4"), "run.steps (was 3, is 4)");
         scene.refuses(&format!("{extend} --short-answers"), "no step was added");
         scene.refuses(&format!("{extend} --out @other"), "stays in its directory");
     }

@@ -115,6 +115,10 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
         ("=KEY ", "=secret "),
         ("--steps 400", "--steps 4"),
         ("run.steps=20 --kills 20", "run.steps=3 --kills 1"),
+        // Random weights learn nothing, which only a named step exports.
+        ("export runs/mine --to", "export runs/mine --step last --to"),
+        ("export runs/fruit --to", "export runs/fruit --step last --to"),
+        ("export runs/invoices --to", "export runs/invoices --step last --to"),
         ("quorum ", "exec quorum "),
     ]
     .iter()

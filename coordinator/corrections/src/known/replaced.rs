@@ -26,12 +26,16 @@ fn find_look(inputs: &RunInputs, record: &Record) -> Option<String> {
         }
         _ => None,
     };
-    let is_unreadable = |image: &ImageBytes| image.is_rendered_on_demand() && !image.is_page();
-    if record.images.iter().any(is_unreadable) {
-        return Some(UNREADABLE.to_owned());
-    }
-    let pages: Vec<String> = record.images.iter().map(describe).collect::<Option<_>>()?;
+    let Some(pages) = record.images.iter().map(describe).collect::<Option<Vec<String>>>() else {
+        let is_unreadable = |image: &ImageBytes| is_pdf(image) && image.ensure_rendered().is_err();
+        return record.images.iter().any(is_unreadable).then(|| UNREADABLE.to_owned());
+    };
     (!pages.is_empty()).then(|| format!("{:.32}", blake3::hash(pages.concat().as_bytes()).to_hex()))
+}
+
+/// Other documents have no look, and are not rendered just to find that out.
+fn is_pdf(image: &ImageBytes) -> bool {
+    image.locate_page().is_some_and(|(document, _)| document.load().is_ok_and(|bytes| bytes.starts_with(b"%PDF")))
 }
 
 /// Stores the looks with a new run, since a file is gone once it has been replaced.

@@ -98,9 +98,9 @@ fn the_advice_fits_the_run() {
         let set = Vec::from_iter(["model.path=m", "data.train=d"].iter().chain(set).map(|set| set.to_string()));
         advise(&quorum_core::config::load(None, &set).unwrap())
     };
-    assert!(advice(&["teacher.voters=['v']"]).ends_with("--recipe ensemble_replay"));
-    assert!(advice(&["teacher.voters=['v']", "recipe=ensemble_replay"]).contains("raise replay.share"));
-    assert!(advice(&["teacher.voters=['v']", "data.schema='{}'"]).contains("--set replay.share="));
+    assert!(advice(&["teacher.voters=['v']", "recipe=ensemble"]).ends_with("--recipe ensemble_replay"));
+    assert!(advice(&["teacher.voters=['v']"]).contains("raise replay.share"));
+    assert!(advice(&["teacher.voters=['v']", "recipe=ensemble", "data.schema='{}'"]).contains("--set replay.share="));
     assert!(advice(&["recipe=adapt"]).contains("--set replay.share="));
     assert!(!advice(&["recipe=mm_upt_lora"]).contains("replay"));
 }

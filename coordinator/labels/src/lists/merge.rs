@@ -22,9 +22,18 @@ struct Slot {
 /// For each item of `new`, the index of the item of `old` that it was. An item that resembles none takes a free place
 /// after its predecessor, since all of its cells may have changed.
 pub fn trace_items(schema: &ItemSchema, old: &[Item], new: &[Item]) -> Vec<Option<usize>> {
-    let mut origins = vec![None; new.len()];
-    for pair in match_items(schema, old, new) {
-        origins[pair.second] = Some(pair.first);
+    // A name that both lists have once says more than any number of equal amounts.
+    let find_only = |items: &[Item], item: &Item| {
+        let mut namesakes = (0..items.len()).filter(|&index| has_same_texts(schema, &items[index], item));
+        namesakes.next().filter(|_| namesakes.next().is_none())
+    };
+    let mut origins = Vec::from_iter(new.iter().map(|item| find_only(new, item).and(find_only(old, item))));
+
+    let free_old = Vec::from_iter((0..old.len()).filter(|&index| !origins.contains(&Some(index))));
+    let free_new = Vec::from_iter((0..new.len()).filter(|&index| origins[index].is_none()));
+    let select = |items: &[Item], indices: &[usize]| Vec::from_iter(indices.iter().map(|&index| items[index].clone()));
+    for pair in match_items(schema, &select(old, &free_old), &select(new, &free_new)) {
+        origins[free_new[pair.second]] = Some(free_old[pair.first]);
     }
     let mut next = 0;
     for index in 0..new.len() {
@@ -44,30 +53,29 @@ pub fn merge_lists(schema: &ItemSchema, base: &[Item], standing: &[Item], edited
         let ours = slot.standing.map(|index| &standing[index]);
         let theirs = slot.edited.map(|index| &edited[index]);
         merged.extend(match winner {
-            Side::Standing => merge_item(schema, original, ours, theirs),
-            Side::Edit => merge_item(schema, original, theirs, ours),
+            Side::Standing => merge_item(original, ours, theirs),
+            Side::Edit => merge_item(original, theirs, ours),
         });
     }
     merged
 }
 
 /// `None` stands for an item that a list lacks.
-fn merge_item(schema: &ItemSchema, base: Option<&Item>, winner: Option<&Item>, loser: Option<&Item>) -> Option<Item> {
+fn merge_item(base: Option<&Item>, winner: Option<&Item>, loser: Option<&Item>) -> Option<Item> {
     if winner == base {
         return loser.cloned();
     }
     let (Some(base), Some(winner), Some(loser)) = (base, winner, loser) else { return winner.cloned() };
-    if is_replaced(schema, base, winner) || is_replaced(schema, base, loser) {
+    if is_replaced(base, winner) || is_replaced(base, loser) {
         return Some(winner.clone());
     }
     let choose = |column: usize| if winner[column] == base[column] { &loser[column] } else { &winner[column] };
     Some((0..base.len()).map(choose).cloned().collect())
 }
 
-/// Whether `new` may be another item in the place of `old`, so that a correction of `old` must not go into it.
-fn is_replaced(schema: &ItemSchema, old: &Item, new: &Item) -> bool {
-    let changed = old.iter().zip(new).filter(|(old, new)| old != new).count();
-    2 * changed > old.len() && !has_same_texts(schema, old, new)
+/// Whether `new` is another item in the place of `old`, so that a correction of `old` must not go into it.
+fn is_replaced(old: &Item, new: &Item) -> bool {
+    old.iter().zip(new).all(|(old, new)| old != new)
 }
 
 /// Whether the items have a text, and differ at most in their numbers and other values.

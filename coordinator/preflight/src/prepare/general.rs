@@ -111,9 +111,6 @@ impl ReplaySources {
     }
 }
 
-/// The ledger's key that marks a run for which [`fit_replay`] turned replay off.
-pub(super) const DROPPED_REPLAY: &str = "dropped_replay";
-
 /// Turns replay off, with a note, if only `--voter` implied it and the data is text alone. Otherwise checks its sources.
 pub(super) fn fit_replay(
     config: &mut RunConfig,

@@ -6,6 +6,7 @@ mod choices;
 #[cfg(test)]
 mod cut_off;
 mod data;
+mod export_task;
 pub mod fit;
 pub mod general;
 mod identity;

@@ -3,7 +3,7 @@
 use super::PrepareError;
 use super::file_of;
 use super::known::find_reviewed_run;
-use super::{resume, teacher_run};
+use super::{export_task, resume, teacher_run};
 use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig, sources};
 use quorum_core::fusion::voter::endpoint;
 use quorum_core::reward::RewardFunction;
@@ -47,7 +47,13 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
     }
     let mut config = match (&request.config, &stored) {
         (None, Some(stored)) => config::load_resolved(stored, &request.set)?,
-        (file, _) => config::load(file.as_deref(), &request.set)?,
+        (file, Some(stored)) => {
+            let set = [list_kept_settings(stored, request), export_task::list_resets(request), request.set.clone()];
+            config::load(file.as_deref(), &set.concat())?
+        }
+        (file, None) => {
+            config::load(file.as_deref(), &[export_task::list_resets(request), request.set.clone()].concat())?
+        }
     };
     if let Some(stored) = &stored
         && hub::needs_fetching(&mut config)
@@ -57,6 +63,26 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
     let mut config = with_resolved_paths(config, request);
     teacher_run::include_review(&mut config)?;
     Ok(config)
+}
+
+/// The values that a run began with, of the keys whose defaults depend on the release or on the data.
+fn list_kept_settings(stored: &Path, request: &RunRequest) -> Vec<String> {
+    let Ok(then) = config::load_resolved(stored, &[]) else { return Vec::new() };
+    let given = config::list_given_keys(request.config.as_deref(), &request.set);
+    let mut kept = Vec::new();
+    if !given.contains("sentinel.on_trip") {
+        kept.push(format!("sentinel.on_trip={}", serde_json::json!(then.sentinel.on_trip)));
+    }
+    // These are what the recipes that voters have implied differ in.
+    if then.teacher.has_voters() && !given.contains("recipe") {
+        if !given.contains("replay.share") {
+            kept.push(format!("replay.share={}", then.replay.share));
+        }
+        if !given.contains("run.epochs") && !given.contains("run.steps") {
+            kept.push(format!("run.epochs={}", then.run.epochs));
+        }
+    }
+    kept
 }
 
 /// Fills in the run directory and makes paths absolute. Hub names are unchanged.

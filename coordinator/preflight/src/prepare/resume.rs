@@ -1,7 +1,6 @@
 //! Checks that a resumed run has the same model, data and result-affecting settings.
 
 use crate::prepare::fit::{fit, fit_positions};
-use crate::prepare::general::DROPPED_REPLAY;
 use crate::prepare::inputs::open_inputs;
 use crate::prepare::label_limit::IMPLIED_LIMIT;
 use crate::prepare::model::Hashes;
@@ -180,9 +179,6 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     }
     if stored.meta.get(REQUESTED_PIXELS) == Some(&now.data.max_pixels.to_string()) {
         now.data.max_pixels = then.data.max_pixels;
-    }
-    if stored.has_meta(DROPPED_REPLAY) {
-        now.replay.share = then.replay.share;
     }
     // Older runs did not store the model's context length.
     let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);

@@ -1,7 +1,6 @@
 //! Brings a new or resumed run to the point where it can start.
 
 use super::PrepareError;
-use super::general::DROPPED_REPLAY;
 use super::identity::{make_first_writes, new_run_id};
 use super::inputs::{OpenedInputs, is_about_training, open_inputs};
 use super::model::Hashes;
@@ -90,7 +89,6 @@ pub async fn prepare_checked(
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let requested_pixels = config.data.max_pixels;
-    let requested_replay = config.replay_rows();
     let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings } =
         open_inputs(config, is_resumed, sample_only, request)?;
     inputs.has_derived_pixels = match &stored {
@@ -132,9 +130,6 @@ pub async fn prepare_checked(
         let mut writes = make_metadata(&run_id, request, &inputs, hashes)?;
         if inputs.has_derived_pixels {
             writes.push(Write::Meta { key: REQUESTED_PIXELS, value: requested_pixels.to_string() });
-        }
-        if requested_replay > 0 && inputs.config.replay_rows() == 0 {
-            writes.push(Write::Meta { key: DROPPED_REPLAY, value: true.to_string() });
         }
         writes.extend(teacher_writes);
         writes.extend(known_labels.writes);

@@ -5,6 +5,7 @@ use super::actor::Actor;
 use super::command::{Committing, RunEnd};
 use super::guard::probes;
 use quorum_core::config::{OnTrip, RunConfig};
+use quorum_core::drift::DriftVerdict;
 use quorum_core::health::fields::FieldShares;
 use quorum_core::health::{Level, Point, Reason, rollback};
 use quorum_core::text::count;
@@ -136,8 +137,22 @@ impl Actor {
         if let Some(reason) = self.find_drift().and_then(|drift| drift.to_reason()) {
             return Some(Alarm { reason, held: None });
         }
-        let (held, reason) = self.guard.sentinel.bad()?;
-        (held >= self.inputs.config.sentinel.patience).then(|| Alarm { reason: reason.clone(), held: Some(held) })
+        let config = &self.inputs.config;
+        let sentinel = &self.guard.sentinel;
+        if let Some((held, reason)) = sentinel.bad().filter(|(held, _)| *held >= config.sentinel.patience) {
+            return Some(Alarm { reason: reason.clone(), held: Some(held) });
+        }
+        let reason = self.is_last_chance().then(|| sentinel.find_collapse(config)).flatten()?;
+        Some(Alarm { reason, held: Some(1) })
+    }
+
+    /// Whether no step is left to wait for, and the check for drift cannot vouch for the model. A patience that is
+    /// longer than the run still turns the alarm off.
+    fn is_last_chance(&self) -> bool {
+        let sentinel = &self.inputs.config.sentinel;
+        let steps = self.state.terms().steps;
+        let cannot_tell = || self.assess_drift().is_none_or(|drift| drift.verdict == DriftVerdict::CannotTell);
+        self.state.committed() == steps && u64::from(sentinel.patience) <= steps && sentinel.drift && cannot_tell()
     }
 
     /// What the run's labelled test says to an alarm.

@@ -12,7 +12,7 @@ pub use typed::TypedOptions;
 use super::{Cli, Command};
 use anyhow::bail;
 use quorum_core::config::sections;
-use table::{ALTERNATIVES, CONFLICTS, HARMLESS_OPTIONS, KEY_USES, MACHINE_KEYS, PREVIEWS, TRAINING_KEYS};
+use table::{ALTERNATIVES, CONFLICTS, HARMLESS_OPTIONS, KEY_USES, MACHINE_KEYS, PREVIEWS, TEST_KEYS, TRAINING_KEYS};
 
 /// What a command does with one option or key.
 enum Treatment {
@@ -77,7 +77,7 @@ fn choose_treatment(cli: &Cli, name: &str, given: &[String]) -> Treatment {
         Some(_) => lists(HARMLESS_OPTIONS, name),
         None if cli.typed.is_unused("set") => lists(MACHINE_KEYS, name),
         None if reads_key(command, name) => return Treatment::Used,
-        None => lists(TRAINING_KEYS, name),
+        None => lists(TRAINING_KEYS, name) || TEST_KEYS.iter().any(|(commands, keys)| is_about(commands, keys)),
     };
     if is_harmless || lists(PREVIEWS, command) {
         return Treatment::Harmless;

@@ -27,6 +27,10 @@ pub const TRAINING_KEYS: &str = "run. objective. optim. train. replay. checkpoin
     rollout.anchor_share rollout.overlong_buffer view.shift view.rotate view.scale view.contrast view.ramp_steps \
     view.crop view.fixed";
 
+/// They are about a run's test, which these commands do not make: `answer` takes every row, and `compare` is greedy.
+pub const TEST_KEYS: [(&str, &str); 2] =
+    [("answer synthesize", "eval.questions"), ("compare", "eval.temperature eval.samples")];
+
 /// What a sample-only run takes from its command's configuration (`runs/scratch.rs`).
 const SAMPLING_KEYS: &str = "run.seed model. template. data. vote. train.precision view.rotate_options \
     rollout.max_new_tokens rollout.max_prompt_tokens rollout.reward_seconds";
@@ -107,7 +111,6 @@ pub const CONFLICTS: &[Conflict] = &[
         applies: |_| true,
         reason: "; it writes to --to",
     },
-    Conflict { commands: "peers chaos", given: "run.dir", applies: |_| true, reason: "; it writes to --to" },
     Conflict {
         commands: "train resume extend",
         given: "--out run.dir",

@@ -49,10 +49,12 @@ impl FromArgMatches for TypedOptions {
         }
         if let Some((_, own)) = subcommands.last() {
             let own_ids = own.ids().filter(|id| shared.iter().all(|(_, arg)| arg.get_id() != *id));
-            let typed_ids = own_ids.filter(|id| is_typed(own, id.as_str()));
+            // The parser also has an id for each struct of options.
+            let typed_ids =
+                own_ids.filter(|id| !id.as_str().starts_with(char::is_uppercase) && is_typed(own, id.as_str()));
             typed.names.extend(typed_ids.map(|id| id.as_str().replace('_', "-")));
         }
-        // The order of the parser's matches depends on where an option stands.
+        // The parser's matches depend on where an option stands.
         typed.names.sort();
         Ok(typed)
     }

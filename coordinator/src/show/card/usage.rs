@@ -32,7 +32,7 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
 fn write_row_notes(out: &mut String, config: &RunConfig, facts: &Facts) {
     if find_template_frame(&config.data).is_none() {
         let template = fenced("text", &config.data.template);
-        *out += &format!("Each question was put together from a row's columns, as you must do too:\n\n{template}\n");
+        *out += &format!("Each question was put together by this template, as you must do too:\n\n{template}\n");
     }
     match &facts.row_system {
         RowText::None => {}

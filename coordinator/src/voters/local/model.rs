@@ -1,10 +1,12 @@
 //! Opens a local voter's model, and derives the settings of its run.
 
 use super::digest::digest;
+use crate::models::frame::find_template_frame;
 use crate::options::RunOptions;
 use crate::runs::scratch::make_eval_config;
 use crate::voters::captions;
 use anyhow::{Context, ensure};
+use quorum_core::config::{DataSection, exported};
 use quorum_core::fusion::voter::Voter;
 use quorum_core::{RunConfig, config};
 use quorum_hub::{self as hub, Part};
@@ -29,6 +31,8 @@ pub(in crate::voters) struct LocalVoter {
     pub uses_servers: bool,
     /// Whether it matches images to captions instead of answering questions.
     pub is_contrastive: bool,
+    /// If Quorum exported it: how its run asked questions and read answers.
+    exported: Option<RunConfig>,
 }
 
 impl LocalVoter {
@@ -68,7 +72,10 @@ impl LocalVoter {
         }
 
         let weights_dir = std::path::absolute(hub::voter(&voter.source, Part::Whole)?)?;
+        let own_settings = [format!("model.path={}", serde_json::json!(weights_dir))];
         Ok(Self {
+            exported: exported::has_settings(&weights_dir.to_string_lossy())
+                .then(|| config::examine(None, &own_settings).config),
             voter: voter.clone(),
             files: ModelFiles::hash_cached(&weights_dir, &checkpoint, &config.cache).with_context(flag)?,
             caption_bytes,
@@ -83,8 +90,7 @@ impl LocalVoter {
     /// The digest of those settings of the `parent` run that this voter's ballots depend on.
     pub(super) fn digest_settings(&self, parent: &RunConfig) -> String {
         let own_settings = config::digest(&self.make_config(parent, Path::new("")));
-        let keeps_responses = parent.imitates() && !parent.vote.extract.whole;
-        digest(&(own_settings, parent.teacher.samples, parent.data.taught_names(), keeps_responses))
+        digest(&(own_settings, parent.teacher.samples, parent.data.taught_names(), keeps_responses(parent)))
     }
 
     /// The configuration of the voter's run in `dir`.
@@ -107,6 +113,12 @@ impl LocalVoter {
         if teacher.max_new_tokens > 0 {
             config.rollout.max_new_tokens = teacher.max_new_tokens;
         }
+        // Scores and fields have prompts of their own, and a student imitates responses to its own prompt.
+        let answers_freely = !config.eval.scores && parent.data.schema.is_empty() && !keeps_responses(parent);
+        if let Some(trained) = self.exported.as_ref().filter(|trained| answers_freely && trained.data.schema.is_empty())
+        {
+            ask_as_trained(&mut config, trained);
+        }
 
         if self.has_fixed_image_size {
             config.data.min_pixels = 0;
@@ -127,6 +139,25 @@ impl LocalVoter {
         let prompts_per_message = config.cluster.max_message_bytes / self.caption_bytes.max(1);
         let limit = u32::try_from(prompts_per_message).unwrap_or(u32::MAX);
         wanted.min(limit).max(1)
+    }
+}
+
+/// Whether the `parent` run trains on the voters' whole responses.
+fn keeps_responses(parent: &RunConfig) -> bool {
+    parent.imitates() && !parent.vote.extract.whole
+}
+
+/// Puts the text of an export's run around the questions, and reads its answers as that run did.
+fn ask_as_trained(config: &mut RunConfig, trained: &RunConfig) {
+    let has_frame = find_template_frame(&trained.data).is_some_and(|frame| frame.question.is_empty());
+    if has_frame && config.data.template == DataSection::default().template {
+        config.data.template.clone_from(&trained.data.template);
+    }
+    config.data.suffix.clone_from(&trained.data.suffix);
+    config.vote.extract.clone_from(&trained.vote.extract);
+    if !trained.vote.extract.whole {
+        // The limit for short answers would cut off its reasoning.
+        config.rollout.max_new_tokens = config.rollout.max_new_tokens.max(trained.eval_tokens());
     }
 }
 

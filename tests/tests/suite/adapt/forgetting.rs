@@ -43,7 +43,7 @@ fn a_damaged_model_gets_a_warning_in_the_outcome_the_report_and_the_card() {
     assert!(leaks > 5, "{leaks}: {result}");
     assert!(result["leaks"]["trained"] == leaks, "{leaks}: {result}");
 
-    let exported = project.output_of("export run --dtype f32 --to trained");
+    let exported = project.output_of("export run --step last --to trained");
     assert!(exported.contains("the model has forgotten"), "{exported}");
     assert!(project.read("trained/README.md").contains(&format!("| own questions | {KNOWN} | {start_right} |")));
 }

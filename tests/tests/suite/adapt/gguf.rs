@@ -90,7 +90,7 @@ impl Export {
 
     /// The output of a command that succeeds, or else that of one that fails.
     fn run(&self, flags: &str) -> Result<String, String> {
-        let mut command = self.project.command(&format!("export run --format gguf {flags}"));
+        let mut command = self.project.command(&format!("export run --step last --format gguf {flags}"));
         command
             .env("PATH", format!("{}:/usr/bin:/bin", self.project.at("bin").display()))
             .env("HOME", self.project.at(""));
@@ -200,7 +200,7 @@ fn internvl_reaches_the_converter_under_the_names_that_it_keeps() {
         assert_eq!(config["text_config"]["architectures"], json!(["Qwen2ForCausalLM"]));
         assert_eq!([&config["min_dynamic_patch"], &config["max_dynamic_patch"]], [1, most_tiles]);
 
-        export.project.output_of("export run --to hf --dtype f32");
+        export.project.output_of("export run --step last --to hf --dtype f32");
         let published = fs::read(export.project.at("hf/model.safetensors")).unwrap();
         let published = safetensors::SafeTensors::deserialize(&published).unwrap();
         let renamed = fs::read(export.project.at("seen/input/model.safetensors")).unwrap();

@@ -17,16 +17,14 @@ fn training_and_comparing_number_their_stages() {
     let output =
         project.output_of(&format!("train {TASK} --voter siglip --test rows.jsonl --set run.steps=2 --out run"));
     let expected = [
-        "1 of 5: model votes on 8 rows",
-        "2 of 5: siglip votes on 8 rows",
-        "3 of 5: evaluating the start model …",
-        "4 of 5: training …",
-        "5 of 5: evaluating the model of step 2 …",
+        "1 of 6: the start model answers 4 general questions for replay",
+        "2 of 6: model votes on 8 rows",
+        "3 of 6: siglip votes on 8 rows",
+        "4 of 6: evaluating the start model …",
+        "5 of 6: training …",
+        "6 of 6: evaluating the model of step 2 …",
     ];
     assert_eq!(list_stages(&output), expected, "{output}");
-    let recommended = output.lines().find_map(|line| line.split_once("run: quorum ")).unwrap().1;
-    assert!(recommended.ends_with("--recipe ensemble_replay --out run-ensemble_replay"), "{output}");
-    assert!(project.output_of(recommended).contains("stage 1 of 6: the start model answers"));
 
     project.rows("other.jsonl", |_| json!({"question": "Which?", "answer": "red"}));
     let output = project.output_of("compare run other.jsonl --by-labels");

@@ -150,12 +150,8 @@ fn training_takes_up_a_spreadsheet_and_says_so_but_never_sees_labels_for_audits(
         assert!(project.output_of("review plain --csv sheet.csv").contains(read));
     }
 
-    assert_eq!(
-        project.train("audited", &format!("{ADAPT} --set data.train_labels=audit.jsonl --set teacher.run=plain")),
-        plain
-    );
-    let log = project.read("audited.log");
-    assert!(log.contains("only measures the pseudo-labels") && log.contains("does not use the review"), "{log}");
+    assert_eq!(project.train("audited", &format!("{ADAPT} --set data.train_labels=audit.jsonl")), plain);
+    assert!(project.read("audited.log").contains("only measures the pseudo-labels"));
 
     let reviewed = format!("{ADAPT} --known-labels plain");
     let weights = project.train("reviewed", &reviewed);

@@ -35,7 +35,7 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
     let train = format!("{TRAIN} --voter siglip --voter other");
     let whole = project.train("whole", &train);
     let log = project.read("whole.log");
-    for expected in ["recipe ensemble expects", "siglip answered 24 of 24 rows", "in dispute", "weighed by"] {
+    for expected in ["recipe ensemble_replay expects", "siglip answered 24 of 24 rows", "in dispute", "weighed by"] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
     fs::remove_dir_all(project.at("cache")).unwrap();

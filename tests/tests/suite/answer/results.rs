@@ -75,10 +75,10 @@ fn an_export_prompts_as_its_run_did_and_no_command_writes_over_an_input() {
     let learn = "--set vote.extract.whole=true --set optim.learning_rate=1e-6 --set objective.kind=sft --set \
                  data.response_column=camera";
     work.run(&format!("train {TINY} {own} {learn} --data q.jsonl --test q.jsonl --set run.dir=run"), 0);
-    let [_, warning] = work.run("export run --to rounded", 0);
-    assert!(warning.contains("% of the update") && warning.contains("--dtype f32"), "{warning}");
+    let [_, warning] = work.run("export run --to rounded --dtype bf16", 0);
+    assert!(warning.contains("% of the update") && warning.contains("without --dtype bf16"), "{warning}");
     assert!(work.read("rounded/README.md").contains("% of the update"));
-    assert_eq!(work.run("export run --to exact --dtype f32", 0)[1], "");
+    assert_eq!(work.run("export run --to exact", 0)[1], "");
     let shown = |options: &str| work.shown(&format!("{TINY} --data q.jsonl {options}"));
     assert_eq!(shown("--model exact"), shown(own));
     work.run("export run --to adapter --adapter", 0);
@@ -116,7 +116,7 @@ fn a_rows_system_message_replaces_the_configured_one_in_workers_and_learner() {
     let [group, _] = work.run("ledger own show 1 0", 0);
     assert!(group.contains("system: Count.\n") && group.contains("photos/a.png"), "{group}");
     work.run("export own --to model", 0);
-    assert!(work.read("model/README.md").contains("system = \"Count.\""));
+    assert!(work.read("model/README.md").contains("The system prompt is the data's:\n\n```text\nCount."));
 }
 
 #[test]

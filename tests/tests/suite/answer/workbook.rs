@@ -22,7 +22,9 @@ fn a_long_text_is_shortened_and_another_format_needs_no_sampling() {
     work.run(&format!("{answer} --samples 2 --to votes.jsonl"), 0);
     assert!(work.at("a.xlsx.work").is_dir());
 
+    // No worker can sample from here on.
     fs::remove_file(work.at("rollout-worker")).unwrap();
+    std::os::unix::fs::symlink("/bin/false", work.at("rollout-worker")).unwrap();
     work.run(&format!("{answer} --to a.jsonl"), 0);
     assert_eq!(work.column("a.jsonl", "question")[1], long);
     assert!(work.column("a.jsonl", "response")[0].is_string());

@@ -33,7 +33,7 @@ fn photographs_are_scaled_down_and_the_export_sees_the_same() {
     let pixels = log.split_once("scaled down to at most ").unwrap().1.split(' ').next().unwrap();
     assert_contains(machine.succeed(&format!("{TRAIN} --continue")), &["this run is finished"]);
 
-    machine.succeed("export run --to trained");
+    machine.succeed("export run --step last --to trained");
     let exported: Value =
         serde_json::from_slice(&fs::read(machine.dir().join("trained/preprocessor_config.json")).unwrap()).unwrap();
     assert_eq!(exported["max_pixels"].to_string(), pixels);

@@ -126,7 +126,8 @@ fn labels_give_the_exact_change_and_it_becomes_the_runs_outcome() {
     );
     stdout(coordinator(&["report"]).arg(&run));
     assert!(fs::read_to_string(run.join("report.html")).unwrap().contains(line));
-    let export = coordinator(&["export"]).arg(&run).arg("--to").arg(scene.path("model")).output().unwrap();
+    let export =
+        coordinator(&["export", "--step=last"]).arg(&run).arg("--to").arg(scene.path("model")).output().unwrap();
     assert!(String::from_utf8_lossy(&export.stderr).contains(&format!("measured as worse: {finding}")), "{export:?}");
     let card = fs::read_to_string(scene.path("model/README.md")).unwrap();
     assert!(

@@ -45,7 +45,6 @@ fn commands_and_flags_are_kept() {
         command.build();
         command_facts(name, &command, &mut facts);
     }
-    std::fs::write("/tmp/flags.txt", facts.join("\n")).unwrap();
     assert_preserved(snapshots("flags.txt").concat().lines(), &facts);
 }
 
@@ -64,7 +63,8 @@ fn assert_defaults(tables: &Value, outputs: &mut HashMap<String, String>) {
         expected.extend(leaves(differences));
         let print = || stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
         let printed = outputs.entry(arguments.clone()).or_insert_with(print);
-        let mut now = leaves(&toml::from_str(printed).unwrap());
+        let mut now =
+            leaves(&toml::from_str(&printed.replace(&format!("\"{}/", repository().display()), "\"")).unwrap());
         for value in now.values_mut() {
             // Bundled files lie in the checkout or in the cache.
             if let Some((_, file)) = value.rsplit_once("/assets/") {

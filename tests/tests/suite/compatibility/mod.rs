@@ -25,7 +25,8 @@ fn snapshots(name: &str) -> [String; RELEASES.len()] {
 }
 
 /// Parts of the facts that have changed on purpose. The changelog gives their upgrade steps.
-const CHANGED: [&str; 3] = ["export --dtype default", ".sentinel.on_trip =", ".checkpoint.keep_best ="];
+const CHANGED: [&str; 4] =
+    ["#model: .run.epochs =", "export --dtype default", ".sentinel.on_trip =", ".checkpoint.keep_best ="];
 
 /// Fails with every released fact that no longer holds. New facts are fine.
 #[track_caller]

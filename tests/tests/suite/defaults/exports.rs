@@ -96,3 +96,20 @@ fn it_holds_no_path_and_only_a_system_message_that_all_rows_share() {
         }
     }
 }
+
+#[test]
+fn its_fixed_question_is_only_for_data_without_other_questions() {
+    let lab = Lab::new();
+    lab.write_questions("own.jsonl", 10, |_| Some(json!({})));
+    fs::write(lab.at("bare.jsonl"), "{\"image\": \"0.png\"}\n").unwrap();
+    let sets = ["data.train=@own.jsonl", "data.test=", "data.template=Sum?", "data.suffix=Think.", "run.steps=1"];
+    lab.train(&sets).expect(0, "");
+    lab.run("export @run --step 1 --to @model").expect(0, "");
+    lab.run("data show --model @model --data @bare.jsonl").expect(0, "Sum?Think.");
+    assert!(!lab.run("data show --model @model --data @own.jsonl").expect(0, "Think.").contains("Sum?Think."));
+
+    // As a voter, it keeps its suffix.
+    lab.run("answer --model @model --data @own.jsonl --to @asked.jsonl").expect(0, "");
+    lab.run("label @own.jsonl --voter @model --set teacher.temperature=0.01 --to @voted.jsonl").expect(0, "");
+    assert_eq!(lab.read_column("asked.jsonl", "answer"), lab.read_column("voted.jsonl", "label"));
+}

@@ -87,3 +87,25 @@ fn voters_imply_replay() {
     let config = Lab::new().run("config --model m --data d --voter google/siglip").expect(0, "[replay]");
     assert!(!config.contains("[replay] share = 0.0 "), "{config}");
 }
+
+#[test]
+fn an_alarm_at_the_last_step_does_not_wait_if_the_drift_check_cannot_tell() {
+    let lab = Lab::new();
+    let short = ["run.steps=7", "rollout.prompts_per_step=8", "optim.warmup_steps=0", "optim.learning_rate=3e-3"];
+    lab.train(&[&short[..], &["eval.enabled=false", "view.count=1"]].concat()).expect(3, "cannot tell");
+    lab.run("export @run --to @model").expect(1, "keep the start model");
+}
+
+#[test]
+fn a_run_that_has_begun_keeps_its_sentinel_and_its_recipe() {
+    let lab = Lab::new();
+    lab.write_questions("rows.jsonl", 10, |_| Some(json!({"prediction": "1"})));
+    let voted = ["data.train=@rows.jsonl", "data.test=", "teacher.voters=['@rows.jsonl']"];
+    let config = lab.at("own.toml");
+    std::fs::write(&config, "model.path = 'assets/model'\ncluster = {listen = '127.0.0.1:0', http = '127.0.0.1:0'}")
+        .unwrap();
+    let train = format!("train --config @own.toml --out @run --continue --set {}", voted.join(" --set "));
+    lab.run(&format!("{train} --recipe ensemble --set sentinel.on_trip=note")).expect(0, "");
+    lab.run(&train).expect(0, "this run is finished");
+    assert!(lab.read("run/config.resolved.toml").contains("on_trip = \"note\""));
+}

@@ -91,7 +91,10 @@ fn no_sheet_undoes_a_later_decision_or_an_undo() {
     let folder = Folder::with_sheet(&["lime"; 2]);
     folder.review("b.csv").unwrap();
     folder.answer("b.csv", &["fig", ""]).unwrap();
-    assert_says(&folder.answer("a.csv", &["ok", "0025"]).unwrap(), "kept the later decision on 1 row");
+    assert_says(
+        &folder.answer("a.csv", &["ok", "0025"]).unwrap(),
+        "another decision disagrees with the answer of 1 row",
+    );
     assert_eq!(folder.decisions(), "fig 0025");
 
     let before = folder.read("a.csv");

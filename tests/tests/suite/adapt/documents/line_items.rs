@@ -141,7 +141,7 @@ fn an_old_copy_of_a_corrected_list_differs_from_typing_its_values_again() {
     let typed_again = newest.replace("222.5", "111.5");
     let without_hash = old_copy.replace("list_hash", "note");
     for (saved, amount, note) in [
-        (old_copy.replace("119.85", "5"), 111.5, "replaces a later correction"),
+        (old_copy.replace("119.85", "5"), 222.5, "or “111.5” before that"),
         (old_copy, 222.5, "is an older copy"),
         (typed_again, 111.5, "1 correction"),
         (without_hash, 111.5, "changed back"),

@@ -140,3 +140,26 @@ fn a_persons_own_sheet_outlasts_new_labels() {
     assert_eq!(list_amounts(&line), [98.0, 163.4, 119.85, 876.0]);
     assert!(!said.contains("correction"), "{said}");
 }
+
+#[test]
+fn a_correction_follows_its_items_name_and_joins_changes_of_its_other_cells() {
+    let project = label("out.csv");
+    let page = Page::open(&project, "out.csv");
+    let form = Form::load(&page);
+    let mut sheet = Sheet::open(&project);
+    for column in ["quantity", "amount"] {
+        let [paper, lamp] = [0, 2].map(|item| sheet.items[item][column].clone());
+        sheet.items[0].insert(column.into(), lamp);
+        sheet.items[2].insert(column.into(), paper);
+    }
+    sheet.items[3].extend([("name".into(), "Stool".into()), ("quantity".into(), "9".into())]);
+    sheet.save(&project);
+
+    let state = form.confirm(&page, &[(PAPER, "31"), ("Office chair", "44")]);
+    assert_eq!(
+        state["document"]["conflicts"],
+        json!(["items: amount of item 1 is “31” in the review or “119.85” in the sheet"])
+    );
+    let items = run_to_line(&project, "export out.csv").0["items"].take();
+    assert_eq!(items[3], json!({"name": "Stool", "quantity": 9, "amount": 44.0}));
+}

@@ -62,7 +62,8 @@ fn a_list_is_taught_and_reinforced_and_a_killed_run_of_each_ends_with_the_same_w
     project.output_of("export taught --dtype f32 --to student");
     let reinforce = format!(
         "train --model student {SHARED} --recipe mm_upt_lora --test right.jsonl --set run.steps=30 \
-         --set rollout.temperature=1.2 --set eval.temperature=1.2 --set optim.learning_rate=1e-3"
+         --set rollout.temperature=1.2 --set eval.temperature=1.2 --set optim.learning_rate=1e-3 \
+         --set sentinel.on_trip=note"
     );
     let report = project.start("reinforced", &reinforce).finish(LIMIT);
     assert!(to_percent(&report["eval"]["gain"]["mean"]["change"]) >= 5.0, "{}", report["eval"]);

@@ -20,7 +20,7 @@ fn a_field_that_collapses_is_named_in_the_outcome() {
     project.output_of("export start --dtype f32 --to guesser");
 
     let vote = "--model guesser --data photos --recipe mm_upt_views --set run.steps=50 --set optim.learning_rate=5e-3";
-    let report = project.start("run", &format!("{train} {vote}")).finish(LIMIT);
+    let report = project.start("run", &format!("{train} {vote} --set sentinel.on_trip=note")).finish(LIMIT);
     assert!(report["warnings"][0].as_str().is_some_and(|warning| warning.contains("`n`")), "{report}");
     assert!(project.read("run.log").contains("`n` ("), "{}", project.read("run.log"));
 }

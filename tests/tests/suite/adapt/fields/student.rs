@@ -114,7 +114,7 @@ fn a_student_is_evaluated_compared_and_exported_by_field() {
     let found = project.json("compare run --data colours.jsonl --by-labels --json");
     assert_eq!(json!([found["start_accuracy"]["mean"], found["gain"]["change"]]), json!([1.0, -1.0]));
 
-    project.output_of("export run --dtype f32 --to trained");
+    project.output_of("export run --step last --to trained --dtype f32");
     let prompt = project.read("trained/prompt.txt");
     assert!(project.output_of("ledger run show 1 0").contains(&prompt));
     assert!(project.read("trained/README.md").contains(&Value::from(prompt.as_str()).to_string()));
@@ -193,7 +193,7 @@ fn what_cannot_be_trained_or_graded_with_a_schema_is_refused() {
         project.refuses(&line, expected);
     }
     let plan = project.json("plan --model model --data photos --schema schema.json --voter a.csv --json");
-    assert_eq!(json!([plan["prompts"]["records"], plan["batch"]["steps"]]), json!([IMAGES, 9]));
+    assert_eq!(json!([plan["prompts"]["records"], plan["batch"]["steps"]]), json!([IMAGES, 6]));
 }
 
 #[test]

@@ -300,6 +300,10 @@ impl SheetImport {
         };
         // The line showed its pseudo-label until the person first answered it.
         let last_read = row.line.entry.history.last_reading().and_then(|last| self.try_read_answer(row, &last.cell));
+        // Writing the same answer in other words, such as `new: ANSWER`, insists on it.
+        if last_read.as_ref() == Some(&label.answer) {
+            return (!label.repeats(standing)).then_some(label);
+        }
         let shown = label.shown.clone();
         let base = last_read.unwrap_or_else(|| shown.clone());
         let merged = row.state.merge_decision(KnownLabel { shown: base, ..label }, standing, true)?;
