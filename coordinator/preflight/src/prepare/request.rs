@@ -79,7 +79,7 @@ fn list_kept_settings(stored: &Path, request: &RunRequest) -> Vec<String> {
             kept.push(format!("replay.share={}", then.replay.share));
         }
         if !given.contains("run.epochs") && !given.contains("run.steps") {
-            kept.push(format!("run.epochs={}", then.run.epochs));
+            kept.push(format!("run.steps={}", then.run.steps));
         }
     }
     kept

@@ -113,8 +113,9 @@ impl LocalVoter {
         if teacher.max_new_tokens > 0 {
             config.rollout.max_new_tokens = teacher.max_new_tokens;
         }
-        // Scores and fields have prompts of their own, and a student imitates responses to its own prompt.
-        let answers_freely = !config.eval.scores && parent.data.schema.is_empty() && !keeps_responses(parent);
+        // Listed answers and fields have prompts of their own, and a student imitates responses to its own prompt.
+        let answers_freely =
+            parent.data.choices.is_empty() && parent.data.schema.is_empty() && !keeps_responses(parent);
         if let Some(trained) = self.exported.as_ref().filter(|trained| answers_freely && trained.data.schema.is_empty())
         {
             ask_as_trained(&mut config, trained);
@@ -155,6 +156,7 @@ fn ask_as_trained(config: &mut RunConfig, trained: &RunConfig) {
     }
     config.data.suffix.clone_from(&trained.data.suffix);
     config.vote.extract.clone_from(&trained.vote.extract);
+    config.eval.scores &= trained.eval.scores;
     if !trained.vote.extract.whole {
         // The limit for short answers would cut off its reasoning.
         config.rollout.max_new_tokens = config.rollout.max_new_tokens.max(trained.eval_tokens());

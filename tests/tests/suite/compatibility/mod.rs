@@ -25,8 +25,13 @@ fn snapshots(name: &str) -> [String; RELEASES.len()] {
 }
 
 /// Parts of the facts that have changed on purpose. The changelog gives their upgrade steps.
-const CHANGED: [&str; 4] =
-    ["#model: .run.epochs =", "export --dtype default", ".sentinel.on_trip =", ".checkpoint.keep_best ="];
+const CHANGED: [&str; 5] = [
+    "#model: .run.epochs =",
+    "#model: .replay.share =",
+    "export --dtype default",
+    ".sentinel.on_trip =",
+    ".checkpoint.keep_best =",
+];
 
 /// Fails with every released fact that no longer holds. New facts are fine.
 #[track_caller]
