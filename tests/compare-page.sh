@@ -12,7 +12,7 @@ done
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mkdir -p target/page
-cp tests/page/{package.json,browser.mjs,compare.mjs,review.mjs,fields.mjs,typing.mjs} target/page/
+cp tests/page/{package.json,browser.mjs,compare.mjs,review.mjs,fields.mjs,typing.mjs,conflict.mjs} target/page/
 (cd target/page && npm install --no-audit --no-fund --silent)
 
 # One step at this rate changes most answers.
@@ -25,3 +25,5 @@ mkdir "$dir/fields"
 timeout 600 node target/page/fields.mjs "$dir/fields" "${1:-}"
 mkdir "$dir/typing"
 timeout 600 node target/page/typing.mjs "$dir/typing" "${1:-}"
+mkdir "$dir/conflict"
+timeout 600 node target/page/conflict.mjs "$dir/conflict" "${1:-}"

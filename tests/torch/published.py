@@ -70,3 +70,34 @@ def test_greedy_responses(tmp_path, name, tiles):
     shutil.rmtree(export)
     print(f"{start!r} became {exported!r}")
     assert exported == respond_with_quorum(tmp_path / "trained.jsonl", run, "--data", data)
+
+
+def test_the_default_export_needs_only_the_image_and_the_bare_question(tmp_path):
+    coordinator("samples", tmp_path)
+    rows = [json.loads(line) for line in (tmp_path / "test-questions.jsonl").read_text().splitlines()]
+    prompt = ["data.suffix=Answer in a whole sentence.", "template.system=You are a careful greengrocer."]
+    settings = [*ONE_STEP, *prompt, "data.tiles=false", "vote.extract.whole=true", f"rollout.max_new_tokens={TOKENS}"]
+    options = ["--model", "HuggingFaceTB/SmolVLM-256M-Instruct", "--recipe", "mm_upt_lora", *sets(*settings)]
+    run = tmp_path / "run"
+    export = tmp_path / "export"
+    coordinator("train", tmp_path / "questions.jsonl", *options, "--out", run)
+    coordinator("export", run, "--to", export)
+    coordinator("answer", run, "--data", tmp_path / "test-questions.jsonl", "--to", tmp_path / "answers.jsonl")
+    expected = [json.loads(line)["response"].strip() for line in (tmp_path / "answers.jsonl").read_text().splitlines()]
+
+    processor = AutoProcessor.from_pretrained(export)
+    model = AutoModelForImageTextToText.from_pretrained(export, dtype="auto")
+    responses = []
+    for row in rows:
+        content = [{"type": "image", "path": str(tmp_path / row["image"])}, {"type": "text", "text": row["question"]}]
+        inputs = processor.apply_chat_template(
+            [{"role": "user", "content": content}], add_generation_prompt=True, tokenize=True, return_dict=True, return_tensors="pt"
+        )
+        tokens = model.generate(**inputs)[0, inputs["input_ids"].shape[1] :]
+        responses.append(processor.decode(tokens, skip_special_tokens=True).strip())
+    shown = processor.decode(inputs["input_ids"][0])
+    assert all(setting.partition("=")[2] in shown for setting in prompt)
+    different = [pair for pair in zip(responses, expected, strict=True) if pair[0] != pair[1]]
+    print(f"{model.dtype}: {len(different)} of {len(rows)} responses differ: {different}; such as {expected[:3]}")
+    # Near ties may fall the other way.
+    assert len(different) <= 2

@@ -132,7 +132,7 @@ class Run:
         """The exported model."""
         to = self.dir.with_suffix(f".step{len(self.metrics())}")
         if not to.exists():
-            coordinator("export", self.dir, "--to", to, "--dtype", "f32")
+            coordinator("export", self.dir, "--step=last", "--to", to, "--dtype", "f32")
         return load_file(to / "model.safetensors")
 
 
