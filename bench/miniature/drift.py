@@ -1,4 +1,4 @@
-"""Tries the check for drift and the default sentinel on the tiny models, with `quorum` on the PATH, after `xtask miniature`.
+"""Tries the default sentinel on the tiny models, with `quorum` on the PATH, after `xtask miniature`.
 
     python3 bench/miniature/drift.py tuning    # the runs that its limits were chosen on
     python3 bench/miniature/drift.py test      # 30 runs on three tasks, at rates from safe to ruinous
@@ -112,7 +112,8 @@ def score(to: Path, test: str, *model: str | Path) -> float:
     if not to.exists():
         command = ["quorum", "eval", *model, f"--test={test}", f"--to={to}", *to_flags(SCORING)]
         subprocess.run(command, check=True, capture_output=True)
-    return 100 * statistics.mean(json.loads(line)["greedy"] for line in to.read_text().splitlines())
+    is_right: list[bool] = [json.loads(line)["greedy"] for line in to.read_text().splitlines()]
+    return 100 * sum(is_right) / len(is_right)
 
 
 def train(trial: Trial, run: Path, log: Path) -> Path:

@@ -319,7 +319,7 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Replaces the hub name of a model that Quorum exported by its folder, from which the configuration reads its settings.
+/// Replaces the hub name of one of Quorum's exports by its folder, from which the configuration reads its settings.
 fn fetch_exported_model(cli: &mut Cli) -> anyhow::Result<()> {
     let reads_settings = match cli.command {
         None | Some(Command::Train) => cli.run.resume.is_none(),

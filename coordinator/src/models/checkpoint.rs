@@ -65,8 +65,8 @@ fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
     }
 }
 
-/// Returns the checkpoint of `step`. By default, that is the last good one. If none is good, it is the newest, which may
-/// be measured but must not be used: see [`refuse_ruined_run`].
+/// Returns the checkpoint of `step`. By default, that is the last good one. If none is good, it is the newest, which
+/// may be measured but must not be used: see [`refuse_ruined_run`].
 pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow::Result<(CheckpointRow, PathBuf)> {
     let name = shell::path(run);
     let rows = history.checkpoints();

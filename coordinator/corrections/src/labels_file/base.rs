@@ -42,6 +42,8 @@ pub(super) struct Base {
     rival: Option<usize>,
     /// The older revisions whose provenance fits all lines that have items.
     possible: Vec<usize>,
+    /// The oldest revision that explains the file as well as the chosen one.
+    oldest_tied: Option<usize>,
 }
 
 impl Base {
@@ -56,15 +58,20 @@ impl Base {
         let cheapest = find_cheapest(0);
         let current = find_cheapest(revisions.published);
         let possible = (0..revisions.published).filter(|&revision| fits_items(lines, revision)).collect();
+        let choose = |revision: usize, rival| {
+            let allowance = if revision < revisions.published { 0 } else { OUTDATED };
+            let most = sum_costs(&revision) + allowance;
+            Self { revision, rival, possible, oldest_tied: (0..revision).find(|older| sum_costs(older) <= most) }
+        };
         if cheapest == current || count_marked(cheapest) > count_marked(current) {
-            return Self { revision: cheapest, rival: None, possible };
+            return choose(cheapest, None);
         }
         let count_rows = |revision: usize| revisions.all[revision].cells.len();
         let has_older_rows = lines.len() == count_rows(cheapest) && lines.len() < count_rows(current);
         if has_older_rows || has_older_labels(lines, cheapest, current) {
-            return Self { revision: cheapest, rival: Some(current), possible };
+            return choose(cheapest, Some(current));
         }
-        Self { revision: current, rival: None, possible }
+        choose(current, None)
     }
 
     pub fn trace_line(&self, line: &[Comparison]) -> Option<Descent> {
@@ -78,6 +85,7 @@ impl Base {
             revision: likeliest.revision,
             row: likeliest.row,
             may_be_typed: likeliest.has_label && rival.is_some_and(|rival| !rival.has_label),
+            tied_revision: self.oldest_tied.filter(|&tied| select(line, tied).is_some_and(|c| c.row == likeliest.row)),
             may_be_missing: likeliest.lacks_items && is_added_later,
         })
     }

@@ -20,6 +20,8 @@ pub(super) struct Descent {
     pub row: usize,
     /// Whether it is taken for a line of an older copy, although typing its label would give the same cells.
     pub may_be_typed: bool,
+    /// An older revision that the line may just as well come from.
+    pub tied_revision: Option<usize>,
     /// Whether it is a list whose file may be a copy from before its document was added.
     pub may_be_missing: bool,
 }

@@ -39,7 +39,7 @@ impl LabelsFile {
 
         let mut merged = edit.merge_into(standing);
         if last_read.is_some() && line.descent.revision < self.revisions.published {
-            // A sheet that has stayed open looks like a copy from before its last edit. Only a person can tell them apart.
+            // Only a person can tell a sheet that has stayed open from a copy from before its last edit.
             let as_open_sheet = Version { answer: merged.answer.clone(), place: Place::Sheet };
             let as_copy = Edit { base: written.label.as_deref(), ..edit }.merge_into(standing);
             if as_copy.answer != merged.answer {
@@ -49,7 +49,16 @@ impl LabelsFile {
         } else if last_read.is_none() && edit.items.is_none() {
             // `new:` before the written label insists on it.
             merged.add_rival(Version { answer: edit.label.answer, place: Place::Sheet });
+            if standing.find_place() == Place::Review && self.may_have_shown_other_label(line) {
+                merged.add_rival(Version { answer: standing.answer.clone(), place: Place::Review });
+            }
         }
         (!merged.repeats(standing)).then_some(merged)
+    }
+
+    /// Whether the sheet may have been open since before the line got its label, which the edit has typed over.
+    fn may_have_shown_other_label(&self, line: &TracedLine) -> bool {
+        let older = line.descent.tied_revision.and_then(|tied| self.revisions.all[tied].cells.get(&line.descent.row));
+        older.is_some_and(|older| older.written.label != line.history.written.label)
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps what a person has added to a labels' file when it is written anew: columns, keys and sheets.
 //!
-//! The earlier file takes the new one's cells, and then its place. Its lines stay where they are, so that notes, colours
-//! and formulas stay with their rows. New lines come last.
+//! The earlier file takes the new one's cells, and then its place. Its lines stay where they are, so that notes,
+//! colours and formulas stay with their rows. New lines come last.
 
 use super::delimited::{BOM, Changes, Delimited};
 use super::{Format, Line, Table, plain_columns, text};

@@ -85,7 +85,7 @@ pub struct KnownLabel {
     pub as_text: Option<String>,
     #[serde(default, skip_serializing_if = "Place::is_review")]
     pub place: Place,
-    /// The other values that a person has given the row, until they choose one. Those of a skip rival the voters' label.
+    /// The row's other values from a person, until they choose one. Those of a skip rival the voters' label.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rivals: Vec<Version>,
 }

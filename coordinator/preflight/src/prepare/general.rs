@@ -111,7 +111,8 @@ impl ReplaySources {
     }
 }
 
-/// Turns replay off, with a note, if only `--voter` implied it and the data is text alone. Otherwise checks its sources.
+/// Turns replay off, with a note, if only `--voter` implied it and the data has no images.
+/// Otherwise checks its sources.
 pub(super) fn fit_replay(
     config: &mut RunConfig,
     request: &RunRequest,

@@ -57,7 +57,8 @@ pub fn save(dir: &Path, decisions: &[KnownLabel]) -> Result<(), RunDirError> {
     write_lines(&dir.join(JOURNAL), decisions)
 }
 
-/// Adds decisions to the journal. They count as later than `initial` and than all that it has had, whatever the clock says.
+/// Adds decisions to the journal. Whatever the clock says, they count as later than `initial` and than all that it
+/// has ever had.
 pub fn append(dir: &Path, initial: &[KnownLabel], new: Vec<KnownLabel>) -> Result<(), RunDirError> {
     let mut all = decisions(dir)?;
     let latest = all.iter().chain(initial).chain(&undone(dir)?).filter_map(|label| label.decided).max().unwrap_or(0);

@@ -70,8 +70,8 @@ fn read_value(
     }
 }
 
-/// Whether a letter touches a number's digits, as in `19x` or `19O`. From a voter that is a unit, but from a person it is
-/// more likely a slip of the finger. An exponent and a currency such as `19EUR` are neither.
+/// Whether a letter touches a number's digits, as in `19x` or `19O`. From a voter that is a unit, but from a person
+/// it is more likely a slip of the finger. An exponent and a currency such as `19EUR` are neither.
 pub fn has_stray_letter(question: &FieldQuestion, text: &str) -> bool {
     if !question.field.is_number() || text.trim().replace(',', ".").parse::<f64>().is_ok() {
         return false;

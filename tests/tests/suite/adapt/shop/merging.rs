@@ -105,3 +105,15 @@ fn a_workbook_that_could_not_be_read_back_is_refused_before_any_vote() {
     project.refuses("label long.jsonl --voter answers.csv --to out.xlsx", "write CSV");
     assert!(!project.at("out.xlsx").exists());
 }
+
+#[test]
+fn a_sheet_that_stayed_open_does_not_type_over_a_decision_that_it_never_showed() {
+    let (project, page) = open_review(3);
+    page.pick("0.png", "teal").finish();
+    drop(page);
+    let open_sheet = project.read("out.csv");
+    Page::open(&project, "out.csv").pick("0.png", "plum").finish();
+    project.put("out.csv", &open_sheet.replace(",teal,", ",kiwi,"));
+    Page::open(&project, "out.csv").finish();
+    assert_eq!(project.cells("out.csv", "error")[&0], "conflict: “kiwi” in the sheet or “plum” in the review");
+}
