@@ -45,7 +45,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Where an image goes in a prompt's text.
-const IMAGE_MARK: &str = "<image>";
+pub(crate) const IMAGE_MARK: &str = "<image>";
 
 /// One prompt as the model takes it.
 #[derive(Debug, Clone, PartialEq)]
@@ -194,9 +194,12 @@ impl Processor {
         self.render(&self.conversation(turns, images)?)
     }
 
-    /// Jinja statements that make the configured system prompt and thinking mode the defaults of a template that
-    /// follows them.
-    pub(crate) fn template_defaults(&self) -> String {
+    /// The template `source` with the configured system prompt and thinking mode as its defaults, in place of the system
+    /// prompt of an earlier export.
+    pub(crate) fn add_template_defaults(&self, source: &str) -> String {
+        const SET_SYSTEM: &str = "{% if messages[0]['role'] != 'system' %}{% set messages = ([{\"";
+        let is_replaced = |line: &str| self.options.system.is_some() && line.starts_with(SET_SYSTEM);
+        let kept = source.split_inclusive('\n').filter(|line| !is_replaced(line)).map(str::to_owned);
         let system = self.options.system.as_deref().map(|text| {
             let turn = json!({"role": "system", "content": self.plain(text)});
             format!(
@@ -207,7 +210,7 @@ impl Processor {
         let thinking = self.options.enable_thinking.map(|on| {
             format!("{{% if enable_thinking is not defined %}}{{% set enable_thinking = {on} %}}{{% endif %}}\n")
         });
-        system.into_iter().chain(thinking).collect()
+        system.into_iter().chain(thinking).chain(kept).collect()
     }
 
     /// The content of a message without images.

@@ -85,11 +85,12 @@ def test_the_default_export_needs_only_the_image_and_the_bare_question(tmp_path)
     coordinator("answer", run, "--data", tmp_path / "test-questions.jsonl", "--to", tmp_path / "answers.jsonl")
     expected = [json.loads(line)["response"].strip() for line in (tmp_path / "answers.jsonl").read_text().splitlines()]
 
-    processor = AutoProcessor.from_pretrained(export)
+    # Quorum resizes as Pillow does. The other backend's pixels differ a little, which turns near ties.
+    processor = AutoProcessor.from_pretrained(export, backend="pil")
     model = AutoModelForImageTextToText.from_pretrained(export, dtype="auto")
     responses = []
     for row in rows:
-        content = [{"type": "image", "path": str(tmp_path / row["image"])}, {"type": "text", "text": row["question"]}]
+        content = [{"type": "image", "image": Image.open(tmp_path / row["image"])}, {"type": "text", "text": row["question"]}]
         inputs = processor.apply_chat_template(
             [{"role": "user", "content": content}], add_generation_prompt=True, tokenize=True, return_dict=True, return_tensors="pt"
         )
@@ -97,7 +98,4 @@ def test_the_default_export_needs_only_the_image_and_the_bare_question(tmp_path)
         responses.append(processor.decode(tokens, skip_special_tokens=True).strip())
     shown = processor.decode(inputs["input_ids"][0])
     assert all(setting.partition("=")[2] in shown for setting in prompt)
-    different = [pair for pair in zip(responses, expected, strict=True) if pair[0] != pair[1]]
-    print(f"{model.dtype}: {len(different)} of {len(rows)} responses differ: {different}; such as {expected[:3]}")
-    # Near ties may fall the other way.
-    assert len(different) <= 2
+    assert responses == expected

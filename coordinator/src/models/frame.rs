@@ -1,6 +1,6 @@
 //! The text that a run put around every question, which an export must keep.
 
-use quorum_core::config::DataSection;
+use quorum_core::config::{DataSection, ImagePlacement};
 use quorum_data::IMAGE_PLACEHOLDER;
 use quorum_data::schema::Schema;
 use quorum_data::template::{Shown, Template};
@@ -16,7 +16,7 @@ pub(crate) fn find_frame(data: &DataSection) -> PromptFrame {
     frame
 }
 
-/// The template's text alone, or `None` if it shows other columns, or puts text before an image.
+/// The template's text alone, or `None` if it shows other columns, or has no one place for the question.
 pub(crate) fn find_template_frame(data: &DataSection) -> Option<PromptFrame> {
     if let Some(schema) = Schema::from_section(data) {
         return Some(PromptFrame { question: schema.prompt(), ..PromptFrame::default() });
@@ -27,12 +27,11 @@ pub(crate) fn find_template_frame(data: &DataSection) -> Option<PromptFrame> {
     }
 
     let text = template.render(|column| (column != "none").then(|| Shown::Text(QUESTION.to_owned())));
-    let text = text.trim_start_matches(IMAGE_PLACEHOLDER);
-    if text.contains(IMAGE_PLACEHOLDER) {
-        return None;
-    }
+    let has_images_first = data.image_placement == ImagePlacement::First
+        || !text.trim_start_matches(IMAGE_PLACEHOLDER).contains(IMAGE_PLACEHOLDER);
+    let text = if has_images_first { text.replace(IMAGE_PLACEHOLDER, "") } else { text };
     match Vec::from_iter(text.split(QUESTION))[..] {
-        [question] => Some(PromptFrame { question: question.to_owned(), ..PromptFrame::default() }),
+        [question] if has_images_first => Some(PromptFrame { question: question.to_owned(), ..PromptFrame::default() }),
         [before, after] => Some(PromptFrame { before: before.into(), after: after.into(), question: String::new() }),
         _ => None,
     }
@@ -49,7 +48,8 @@ mod tests {
             ("{question}{none}", ["", "!", ""]),
             ("<image>\nQ {{x}}: {question:trim}\nA:", ["\nQ {x}: ", "\nA:!", ""]),
             ("Which fruit?", ["", "!", "Which fruit?"]),
-            ("{question}\n<image>", ["", "!", ""]),
+            ("{question}\n<image>", ["", "\n<image>!", ""]),
+            ("{question} Again: {question}", ["", "!", ""]),
             ("Hint: {hint}\n{question}", ["", "!", ""]),
         ] {
             let data = DataSection { template: template.into(), suffix: "!".into(), ..DataSection::default() };

@@ -166,7 +166,7 @@ pub struct RunOptions {
     /// Only generate the initial model's pseudo-labels, for another run to train on (teacher.run).
     #[arg(long, conflicts_with = "stay")]
     pub answers_only: bool,
-    /// Allow non-loopback addresses without TLS and a token.
+    /// Allow non-loopback addresses without TLS and a token, and a judge without HTTPS.
     #[arg(long)]
     pub insecure: bool,
     /// Progress format. With auto: a bar on a terminal, lines in a pipe, JSON with --log json.

@@ -11,7 +11,7 @@ use toml::Table;
 pub const FILE: &str = "quorum.json";
 
 /// The keys that are written and read. A model may come from anyone, so none of them names a file or a command.
-const KEYS: [&str; 16] = [
+const KEYS: [&str; 17] = [
     "template.system",
     "template.thinking",
     "data.template",
@@ -28,6 +28,7 @@ const KEYS: [&str; 16] = [
     "rollout.max_new_tokens",
     "eval.max_new_tokens",
     "eval.scores",
+    "eval.temperature",
 ];
 
 /// The text of [`FILE`] for a model that was trained with these settings.
@@ -85,13 +86,14 @@ mod tests {
         let model = tempfile::tempdir().unwrap();
         let mut run = load_with(model.path(), &SHORT_ANSWERS).unwrap();
         run.template.system = "notes.txt".into();
+        run.eval.temperature = 0.3;
         run.data.template = "Q {{x}}: {question}".into();
         run.data.choices = vec![vec!["a".into(), "b".into()], vec!["c".into()]];
         std::fs::write(model.path().join(FILE), to_json(&run).unwrap()).unwrap();
         assert_eq!(load_with(model.path(), &[]).unwrap(), run);
 
-        let other = load_with(model.path(), &["data.suffix=Why?"]).unwrap();
-        assert_eq!(other.data.suffix, "Why?");
+        let other = load_with(model.path(), &["data.suffix=\nWhy? "]).unwrap();
+        assert_eq!(other.data.suffix, "\nWhy? ");
         assert!(other.vote.extract.whole);
     }
 

@@ -33,10 +33,11 @@ impl Overlay {
     pub fn setting(item: &str, known: &Table) -> Result<Self, ConfigError> {
         let wrong = || ConfigError::Override(item.to_owned());
         let (key, text) = item.split_once('=').ok_or_else(wrong)?;
+        // White space is part of a prompt, but not in `key = value`.
+        let text = if key.ends_with(' ') { text.trim() } else { text };
         let key = key.trim();
-        let text = text.trim();
-        let is_text = at(known, key).is_some_and(Value::is_str) && !text.starts_with(['"', '\'']);
-        let value = if is_text { Value::String(text.to_owned()) } else { scalar(text) };
+        let is_text = at(known, key).is_some_and(Value::is_str) && !text.trim().starts_with(['"', '\'']);
+        let value = if is_text { Value::String(text.to_owned()) } else { scalar(text.trim()) };
         if key.is_empty() || key.ends_with('.') {
             return Err(wrong());
         }

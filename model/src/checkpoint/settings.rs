@@ -35,9 +35,8 @@ impl Checkpoint {
                 }
             }
         }
-        let defaults = self.processor.template_defaults();
-        if !defaults.is_empty() {
-            edit_templates(&mut files, &|source| format!("{defaults}{source}"))?;
+        if !self.processor.add_template_defaults("").is_empty() {
+            edit_templates(&mut files, &|source| self.processor.add_template_defaults(source))?;
         }
         Ok(files)
     }

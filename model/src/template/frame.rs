@@ -3,8 +3,11 @@
 //!
 //! Quorum itself skips these statements. It has the same text in its settings, where the user can change it.
 
+use crate::processor::IMAGE_MARK;
 use serde_json::json;
 
+/// A private-use character that stands for the question.
+const QUESTION: char = '\u{e000}';
 const BEGIN: &str = "{# Begin of the prompt that Quorum trained with. #}\n";
 const END: &str = "{# End of the prompt that Quorum trained with. #}\n";
 
@@ -16,15 +19,15 @@ const STATEMENTS: &str = "\
     {% if message['role'] == 'user' %}
         {% set is_string = message['content'] is string %}
         {% set parts = [{'type': 'text', 'text': message['content']}] if is_string else message['content'] | list %}
-        {% set asked = parts | selectattr('type', 'equalto', 'text') | map(attribute='text') | join %}
+        {% set asked = parts | selectattr('text', 'string') | map(attribute='text') | join %}
         {% set has_before = asked.startswith(frame.before) or asked.startswith(frame.before | trim or frame.before) %}
         {% set has_after = asked.endswith(frame.after) or (asked | trim).endswith(frame.after | trim or frame.after) %}
         {% set framed.before = '' if has_before else frame.before %}
         {% set after = ('' if asked | trim else frame.question) + ('' if has_after else frame.after) %}
         {% set framed.parts = [] %}
-        {% set ends_with_text = parts and parts[-1]['type'] == 'text' %}
+        {% set ends_with_text = parts and parts[-1]['text'] is string %}
         {% for part in (parts if ends_with_text else parts + [{'type': 'text', 'text': ''}]) %}
-            {% if part['type'] == 'text' %}
+            {% if part['text'] is string %}
                 {% set text = framed.before + part['text'] + (after if loop.last else '') %}
                 {% set framed.parts = framed.parts + [{'type': 'text', 'text': text}] %}
                 {% set framed.before = '' %}
@@ -32,6 +35,16 @@ const STATEMENTS: &str = "\
                 {% set framed.parts = framed.parts + [part] %}
             {% endif %}
         {% endfor %}
+        {% set images = parts | rejectattr('text', 'string') | list %}
+        {% set is_bare = not (frame.before and has_before) and not (frame.after | trim and has_after) %}
+        {% if is_bare and images and images | length == frame.pieces | length - 1 %}
+            {% set framed.parts = [] %}
+            {% for piece in frame.pieces %}
+                {% set text = piece | join(asked or frame.question) %}
+                {% set framed.parts = framed.parts + ([{'type': 'text', 'text': text}] if text else []) %}
+                {% set framed.parts = framed.parts + ([] if loop.last else [images[loop.index0]]) %}
+            {% endfor %}
+        {% endif %}
         {% set content = framed.parts[0]['text'] if is_string else framed.parts | list %}
         {% set framed.messages = framed.messages + [{'role': 'user', 'content': content}] %}
     {% else %}
@@ -41,7 +54,8 @@ const STATEMENTS: &str = "\
 {% set messages = framed.messages | list %}
 ";
 
-/// The text around a question. Each part is added only to a message that lacks it.
+/// The text around a question. Each part is added only to a message that lacks it. The images of a bare question
+/// go where `before` and `after` have `<image>` marks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PromptFrame {
     pub before: String,
@@ -51,13 +65,32 @@ pub struct PromptFrame {
 }
 
 impl PromptFrame {
+    /// How many images have their place in the frame.
+    pub fn count_images(&self) -> usize {
+        self.before.matches(IMAGE_MARK).count() + self.after.matches(IMAGE_MARK).count()
+    }
+
+    /// The text alone, for a question whose images stay where they are.
+    #[must_use]
+    pub fn without_images(&self) -> Self {
+        Self {
+            before: self.before.replace(IMAGE_MARK, ""),
+            after: self.after.replace(IMAGE_MARK, ""),
+            question: self.question.clone(),
+        }
+    }
+
     /// The template `source` with this frame in place of any earlier one.
     pub(crate) fn add_to(&self, source: &str) -> String {
         let source = remove_frame(source);
         if *self == Self::default() {
             return source;
         }
-        let frame = json!({"before": self.before, "after": self.after, "question": self.question});
+        // The texts between the images, each cut where the question goes.
+        let whole = format!("{}{QUESTION}{}", self.before, self.after);
+        let pieces = Vec::from_iter(whole.split(IMAGE_MARK).map(|piece| Vec::from_iter(piece.split(QUESTION))));
+        let Self { before, after, question } = self.without_images();
+        let frame = json!({"before": before, "after": after, "question": question, "pieces": pieces});
         format!("{BEGIN}{{% set frame = {frame} %}}\n{STATEMENTS}{END}{source}")
     }
 }
@@ -98,6 +131,22 @@ mod tests {
             (json!([image, text("Why?")]), "[image][Q: Why?\n\"\\boxed{}\" %}];"),
             (json!([text("Why?"), image]), "[Q: Why?][image][\n\"\\boxed{}\" %}];"),
         ] {
+            assert_eq!(render(&frame, content), expected);
+        }
+    }
+
+    #[test]
+    fn the_images_of_a_bare_question_go_where_they_were_in_training() {
+        let image = json!({"image": "a.jpg"});
+        let text = |text: &str| json!({"text": text});
+        for (before, after, content, expected) in [
+            ("See <image> Q: ", "!", json!([image, text("Why?")]), "[See ][image][ Q: Why?!];"),
+            ("See <image> Q: ", "!", json!([text("See "), image, text(" Q: Why?!")]), "[See ][image][ Q: Why?!];"),
+            ("See <image> Q: ", "!", json!("Why?"), "See  Q: Why?!;"),
+            ("", "\n<image>", json!([image, text("Why?")]), "[Why?\n][image];"),
+            ("A<image>B<image>", "", json!([image, image, text("Why?")]), "[A][image][B][image][Why?];"),
+        ] {
+            let frame = PromptFrame { before: before.into(), after: after.into(), question: String::new() };
             assert_eq!(render(&frame, content), expected);
         }
     }

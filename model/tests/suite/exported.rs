@@ -77,3 +77,15 @@ fn a_framed_template_gives_the_runs_prompt_for_a_bare_question_and_quorum_adds_n
         assert_eq!(render(&elsewhere, "Why?"), render(&base, "Q: Why?\nBriefly."), "{name}");
     }
 }
+
+#[test]
+fn a_second_export_holds_only_its_own_system_prompt() {
+    let export = |model: Checkpoint, system: &str| {
+        let mut config = quorum_core::RunConfig::default();
+        config.template.system = system.into();
+        model.configured(&config).unwrap().configured_files().unwrap()
+    };
+    let base = Checkpoint::open(&fixture("qwen2_5_vl")).unwrap();
+    let first = Checkpoint::from_files(&export(base.clone(), "First.")).unwrap();
+    assert!(export(first, "Second.") == export(base, "Second."));
+}

@@ -95,7 +95,7 @@ fn quote(value: &str) -> String {
 pub fn warn_of_conflict(record: &Record, description: &str) -> String {
     let name = record.id.clone().unwrap_or_else(|| format!("row {}", record.input_row().0));
     format!(
-        "warning: {} has a conflict: {description}; the first value holds until you choose in `quorum review`",
+        "warning: {} has a conflict: {description}; the value named first holds until you choose in `quorum review`",
         printable(&name, 200)
     )
 }

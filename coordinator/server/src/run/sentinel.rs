@@ -300,7 +300,7 @@ fn explain_halt(dir: &Path, config: &RunConfig, halt: HaltPoint, reason: &Reason
             )
         }
         None => format!(
-            "no checkpoint is from before that; start a new run with other settings ({})",
+            "no checkpoint is known to be from before this began; start a new run with other settings ({})",
             reason.keys.join(", ")
         ),
     };

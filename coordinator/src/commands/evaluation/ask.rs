@@ -10,8 +10,8 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::config::DataSection;
-use quorum_data::Limits;
 use quorum_data::prompt::place_images;
+use quorum_data::{IMAGE_PLACEHOLDER, Limits};
 use quorum_store::rundir::LEDGER;
 use std::fs::{self, File};
 use std::io::Read;
@@ -49,6 +49,8 @@ pub(crate) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
 
     let scratch = ScratchDir::new("ask");
     let frame = find_template_frame(&config.data).unwrap_or_default();
+    let places_images = frame.count_images() == options.image.len() && !question.contains(IMAGE_PLACEHOLDER);
+    let frame = if places_images { frame } else { frame.without_images() };
     let question = format!("{}{question}{}", frame.before, frame.after);
     config.data = write_question(&config.data, &question, &options.image, &scratch.0)?;
     let config = run.fetch_inputs(config, false)?;

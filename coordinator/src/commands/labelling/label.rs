@@ -253,7 +253,7 @@ fn read_data(config: &mut RunConfig, voters: &Voters) -> Result<Dataset, Prepare
     let data = open_unlabelled(config, cell_bytes);
     if let Err(PrepareError::Data { source, .. }) = &data
         && lacks_questions(source)
-        && voters.is_contrastive()
+        && (voters.is_contrastive() || voters.are_files())
     {
         config.data.template = UNREAD_QUESTION.into();
         return open_unlabelled(config, cell_bytes);

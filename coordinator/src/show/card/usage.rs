@@ -32,7 +32,9 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
 fn write_row_notes(out: &mut String, config: &RunConfig, facts: &Facts) {
     if find_template_frame(&config.data).is_none() {
         let template = fenced("text", &config.data.template);
-        *out += &format!("Each question was put together by this template, as you must do too:\n\n{template}\n");
+        *out += &format!(
+            "The chat template cannot fill in this template, so put each question together yourself:\n\n{template}\n"
+        );
     }
     match &facts.row_system {
         RowText::None => {}
@@ -73,6 +75,9 @@ fn write_gguf_section(out: &mut String, config: &RunConfig, facts: &Facts) {
          so do not add it yourself. The results below were measured before the conversion.\n\n",
         fenced("text", &render_question(config))
     );
+    if find_template_frame(&config.data).is_some_and(|frame| frame.count_images() > 0) {
+        *out += "**Warning:** in training, the images came after some of the text. These templates put them first.\n\n";
+    }
     write_row_notes(out, config, facts);
 }
 

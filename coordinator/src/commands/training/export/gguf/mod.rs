@@ -57,7 +57,7 @@ fn convert(options: &ExportOptions, converter: &Converter, work: &Path) -> anyho
         notify(&format!("warning: {warning}"));
     }
 
-    let pieces = PromptPieces::from_processor(&model.processor, &find_frame(&config.data))?;
+    let pieces = PromptPieces::from_processor(&model.processor, &find_frame(&config.data).without_images())?;
     source::prepare(&source, &model, &pieces.to_jinja_template())?;
     fs::create_dir(&out)?;
     let dtype = options.dtype.unwrap_or(if fits_f16 { Dtype::F16 } else { Dtype::F32 });
