@@ -198,7 +198,8 @@ fn texts_are_taken_as_they_are() {
     assert_eq!((c.model.path.as_str(), c.data.train.as_str(), c.run.dir.as_str()), ("2024-01-01", "1_000", "true"));
     let c = set(&["data.suffix=\"\\nAnswer.\"", "data.train=\"a b\""]).unwrap();
     assert_eq!((c.data.suffix.as_str(), c.data.train.as_str()), ("\nAnswer.", "a b"));
-    assert_eq!(set(&["data.suffix= \\nAnswer."]).unwrap().data.suffix, "\\nAnswer.");
+    assert_eq!(set(&["data.suffix= \\nAnswer."]).unwrap().data.suffix, " \\nAnswer.");
+    assert_eq!(set(&["data.suffix = Answer. "]).unwrap().data.suffix, "Answer.");
 }
 
 #[test]

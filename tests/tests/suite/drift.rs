@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(240);
+const GO_ON: &str = "sentinel.on_trip=note";
 pub const RUINOUS: [&str; 11] = [
     "run.steps=16",
     "rollout.prompts_per_step=32",
@@ -43,7 +44,7 @@ fn export(run: &Path, step: &Value) -> String {
 fn a_ruined_run_says_so_first_and_keeps_a_checkpoint_from_before() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("whole");
-    let output = train(&dir, &[]);
+    let output = train(&dir, &[GO_ON]);
     let whole = report(&dir);
     let drift = &whole["drift"];
     assert_eq!(drift["verdict"], "drifted", "{output}");
@@ -55,12 +56,12 @@ fn a_ruined_run_says_so_first_and_keeps_a_checkpoint_from_before() {
     assert!(export(&dir, &whole["steps"]).contains("warning: this model has drifted"));
     assert!(!export(&dir, &drift["good_step"]).contains("warning: this model"));
 
-    let killed = Cluster::killed_three_ways(&scratch.path().join("killed"), &RUINOUS, LIMIT);
+    let killed = Cluster::killed_three_ways(&scratch.path().join("killed"), &[&RUINOUS[..], &[GO_ON]].concat(), LIMIT);
     assert_eq!(killed["drift"], *drift);
     assert_eq!(killed["weights_sha256"], whole["weights_sha256"]);
 
     let dir = scratch.path().join("unchecked");
-    train(&dir, &["sentinel.drift=false"]);
+    train(&dir, &["sentinel.drift=false", GO_ON]);
     assert_eq!(report(&dir)["drift"], Value::Null);
     assert_eq!(report(&dir)["weights_sha256"], whole["weights_sha256"]);
 }

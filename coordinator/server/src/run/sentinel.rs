@@ -337,6 +337,6 @@ mod tests {
         let text = message(&config, Level::Failing, Some(50));
         assert!(text.contains("--set run.dir= --set run.mirror=;") && !text.contains("learning_rate"), "{text}");
         let text = message(&config, Level::Failing, None);
-        assert!(text.contains("no checkpoint is from before") && text.contains("(objective.beta)"), "{text}");
+        assert!(text.contains("no checkpoint is known") && text.contains("(objective.beta)"), "{text}");
     }
 }
