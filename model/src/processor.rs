@@ -194,8 +194,8 @@ impl Processor {
         self.render(&self.conversation(turns, images)?)
     }
 
-    /// The template `source` with the configured system prompt and thinking mode as its defaults, in place of the system
-    /// prompt of an earlier export.
+    /// The template `source` with the configured system prompt and thinking mode as its defaults, in place of the
+    /// system prompt of an earlier export.
     pub(crate) fn add_template_defaults(&self, source: &str) -> String {
         const SET_SYSTEM: &str = "{% if messages[0]['role'] != 'system' %}{% set messages = ([{\"";
         let is_replaced = |line: &str| self.options.system.is_some() && line.starts_with(SET_SYSTEM);

@@ -85,17 +85,23 @@ def test_the_default_export_needs_only_the_image_and_the_bare_question(tmp_path)
     coordinator("answer", run, "--data", tmp_path / "test-questions.jsonl", "--to", tmp_path / "answers.jsonl")
     expected = [json.loads(line)["response"].strip() for line in (tmp_path / "answers.jsonl").read_text().splitlines()]
 
-    # Quorum resizes as Pillow does. The other backend's pixels differ a little, which turns near ties.
-    processor = AutoProcessor.from_pretrained(export, backend="pil")
+    processor = AutoProcessor.from_pretrained(export)
     model = AutoModelForImageTextToText.from_pretrained(export, dtype="auto")
-    responses = []
-    for row in rows:
-        content = [{"type": "image", "image": Image.open(tmp_path / row["image"])}, {"type": "text", "text": row["question"]}]
+    gaps = []
+    for row, response in zip(rows, expected, strict=True):
+        content = [{"type": "image", "path": str(tmp_path / row["image"])}, {"type": "text", "text": row["question"]}]
         inputs = processor.apply_chat_template(
             [{"role": "user", "content": content}], add_generation_prompt=True, tokenize=True, return_dict=True, return_tensors="pt"
         )
-        tokens = model.generate(**inputs)[0, inputs["input_ids"].shape[1] :]
-        responses.append(processor.decode(tokens, skip_special_tokens=True).strip())
+        output = model.generate(**inputs, output_scores=True, return_dict_in_generate=True)
+        theirs = output.sequences[0, inputs["input_ids"].shape[1] :]
+        if processor.decode(theirs, skip_special_tokens=True).strip() != response:
+            ours = processor.tokenizer.encode(f" {response}<end_of_utterance>", add_special_tokens=False)
+            fork = next(index for index, token in enumerate(ours) if token != theirs[index])
+            scores = output.scores[fork][0]
+            gaps.append(float(scores.max() - scores[ours[fork]]))
     shown = processor.decode(inputs["input_ids"][0])
     assert all(setting.partition("=")[2] in shown for setting in prompt)
-    assert responses == expected
+    print(f"{model.dtype}: {len(gaps)} of {len(rows)} responses differ, where the logits are this far apart: {gaps}")
+    # Decoding and resizing give slightly different pixels, so a near tie may fall the other way.
+    assert max(gaps, default=0) < 0.1

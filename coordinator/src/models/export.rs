@@ -3,11 +3,11 @@
 use super::card_facts::{collect_facts, find_applied_pool_steps};
 use super::checkpoint::{choose, is_chosen_by_test, load_findings, load_weights, open_start_model, refuse_ruined_run};
 use super::export_options::ExportOptions;
-use super::frame::find_frame;
 use super::tensor_names::rename_tensors;
 use crate::show::card::fields::schema_files;
 use crate::show::card::text::display_name;
 use crate::show::card::{ENOUGH_RETAINED, Facts, RowText, card, describe_rounding_loss};
+use crate::show::frame::find_frame;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::config::{RunConfig, exported};

@@ -4,6 +4,5 @@ mod card_facts;
 pub(crate) mod checkpoint;
 pub(crate) mod export;
 pub(crate) mod export_options;
-pub(crate) mod frame;
 pub(crate) mod queried;
 mod tensor_names;

@@ -1,6 +1,7 @@
 //! What the user sees: progress while a run goes, a table and report.json at its end.
 
 pub mod card;
+pub(crate) mod frame;
 pub(crate) mod json_lines;
 mod line;
 mod live;

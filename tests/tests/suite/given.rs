@@ -10,9 +10,9 @@ const LIMIT: Duration = Duration::from_secs(120);
 const SETS: [&str; 2] = ["run.steps=2", "eval.questions=2"];
 
 /// A folder with a finished run. In a command line, `@` stands for the folder.
-struct Scene(tempfile::TempDir);
+struct Setup(tempfile::TempDir);
 
-impl Scene {
+impl Setup {
     fn new() -> Self {
         let scene = Self(tempfile::tempdir().unwrap());
         Cluster::fresh(&scene.at("run"), 1, &tiny(&SETS)).finish(LIMIT);
@@ -54,7 +54,7 @@ fn read_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn a_run_refuses_what_it_cannot_use_before_it_changes() {
-    let scene = Scene::new();
+    let scene = Setup::new();
     for workers in ["", "--workers 1"] {
         let extend = format!("extend @run --steps 3 {workers}");
         scene.refuses(&format!("{extend} --data assets/data/validation.parquet"), "the content of --data changed");
@@ -73,7 +73,7 @@ fn a_run_refuses_what_it_cannot_use_before_it_changes() {
 
 #[test]
 fn extend_keeps_the_settings_that_a_run_may_change() {
-    let scene = Scene::new();
+    let scene = Setup::new();
     fs::copy(
         quorum_tests::repository().join("tests/fixtures/tiny_digits/questions.parquet"),
         scene.at("moved.parquet"),
@@ -88,7 +88,7 @@ fn extend_keeps_the_settings_that_a_run_may_change() {
 
 #[test]
 fn an_output_replaces_only_its_own_kind() {
-    let scene = Scene::new();
+    let scene = Setup::new();
     let writers = [
         ("eval @run --step 2 --to", "results.jsonl"),
         ("report @run --to", "page.html"),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// The folders of the crates that have several, each using only those before it.
 const FOLDERS: [(&str, &[&str]); 4] = [
-    ("coordinator/store/src", &["ledger", "rundir", "record", "mirror"]),
+    ("coordinator/store/src", &["ledger", "rundir", "record", "mirror", "findings"]),
     ("coordinator/server/src", &["authority", "weights", "launcher", "run", "web", "service", "trace"]),
     ("coordinator/preflight/src", &["prepare", "plan"]),
     (

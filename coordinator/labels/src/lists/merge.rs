@@ -13,7 +13,7 @@ pub enum Side {
 
 /// One item, by its index in each list that has it.
 #[derive(Clone, Copy, PartialEq)]
-struct Slot {
+struct ItemSlot {
     base: Option<usize>,
     standing: Option<usize>,
     edited: Option<usize>,
@@ -86,32 +86,32 @@ fn has_same_texts(schema: &ItemSchema, one: &Item, other: &Item) -> bool {
 }
 
 /// The items of both lists, in the edit's order unless only the standing list has moved any.
-fn arrange_slots(schema: &ItemSchema, base: &[Item], standing: &[Item], edited: &[Item]) -> Vec<Slot> {
+fn arrange_slots(schema: &ItemSchema, base: &[Item], standing: &[Item], edited: &[Item]) -> Vec<ItemSlot> {
     let mut ours = Vec::new();
     for (index, origin) in trace_items(schema, base, standing).into_iter().enumerate() {
-        ours.push(Slot { base: origin, standing: Some(index), edited: None });
+        ours.push(ItemSlot { base: origin, standing: Some(index), edited: None });
     }
     let mut theirs = Vec::new();
     for (index, origin) in trace_items(schema, base, edited).into_iter().enumerate() {
         // Both may have added the item that the voters missed.
         let is_added_alike = |item: &Item| *item == edited[index] || has_same_texts(schema, item, &edited[index]);
         let is_same = |at: &usize| {
-            let slot: Slot = ours[*at];
+            let slot: ItemSlot = ours[*at];
             slot.edited.is_none() && slot.base == origin && (origin.is_some() || is_added_alike(&standing[*at]))
         };
         let partner = (0..ours.len()).find(is_same);
         if let Some(partner) = partner {
             ours[partner].edited = Some(index);
         }
-        theirs.push(Slot { base: origin, standing: partner, edited: Some(index) });
+        theirs.push(ItemSlot { base: origin, standing: partner, edited: Some(index) });
     }
 
-    let has_moved = |slots: &[Slot]| !slots.iter().filter_map(|slot| slot.base).is_sorted();
+    let has_moved = |slots: &[ItemSlot]| !slots.iter().filter_map(|slot| slot.base).is_sorted();
     if has_moved(&ours) && !has_moved(&theirs) { interleave(ours, &theirs) } else { interleave(theirs, &ours) }
 }
 
 /// Puts each of the `others` that `slots` lacks after its predecessor.
-fn interleave(mut slots: Vec<Slot>, others: &[Slot]) -> Vec<Slot> {
+fn interleave(mut slots: Vec<ItemSlot>, others: &[ItemSlot]) -> Vec<ItemSlot> {
     let mut next = 0;
     for other in others {
         match slots.iter().position(|slot| slot == other) {

@@ -1,11 +1,11 @@
 //! `quorum ask`: one question, answered as a data set of one row.
 
 use crate::answers::generate::generate_answers;
-use crate::models::frame::find_template_frame;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use crate::runs::scratch::{ScratchDir, make_rendered_data_section};
 use crate::runs::subrun::Subruns;
+use crate::show::frame::find_template_frame;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;

@@ -3,7 +3,7 @@
 use super::facts::{Facts, RowText};
 use super::pages::{IGNORED_ORIENTATION, render_call, render_reader};
 use super::text::quote;
-use crate::models::frame::find_template_frame;
+use crate::show::frame::find_template_frame;
 use quorum_core::RunConfig;
 use quorum_store::record::escape::fenced;
 

@@ -1,9 +1,9 @@
 //! Opens a local voter's model, and derives the settings of its run.
 
 use super::digest::digest;
-use crate::models::frame::find_template_frame;
 use crate::options::RunOptions;
 use crate::runs::scratch::make_eval_config;
+use crate::show::frame::find_template_frame;
 use crate::voters::captions;
 use anyhow::{Context, ensure};
 use quorum_core::config::{DataSection, exported};

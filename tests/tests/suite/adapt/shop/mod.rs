@@ -14,7 +14,7 @@ use std::fs;
 
 const LABEL: &str = "label --data photos --question Colour? --voter votes.csv";
 
-type Line = BTreeMap<String, String>;
+type CsvLine = BTreeMap<String, String>;
 
 impl Project {
     /// With `photos/N.png` for each of these numbers, and `votes.csv`.
@@ -74,9 +74,9 @@ impl Project {
     }
 
     /// Changes the lines of a CSV file, and saves it with its rows reversed and its columns sorted.
-    fn resave(&self, file: &str, mut change: impl FnMut(&mut Line)) {
+    fn resave(&self, file: &str, mut change: impl FnMut(&mut CsvLine)) {
         let reader = csv::Reader::from_path(self.at(file)).unwrap();
-        let mut lines: Vec<Line> = reader.into_deserialize().map(Result::unwrap).collect();
+        let mut lines: Vec<CsvLine> = reader.into_deserialize().map(Result::unwrap).collect();
         lines.iter_mut().for_each(&mut change);
         let mut writer = csv::Writer::from_path(self.at(file)).unwrap();
         writer.write_record(lines[0].keys()).unwrap();
