@@ -82,7 +82,7 @@ pub(crate) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
             if is_filled {
                 state.finish()?;
             }
-            state.summarize()
+            if state.on_disk.has_edits { state.stop() } else { state.summarize() }
         }
         None => {
             let task = format!("review {}", count(state.review.guesses().count() as u64, state.noun()));

@@ -48,6 +48,8 @@ pub(super) struct RunOnDisk {
     stamps: Vec<Option<FileStamp>>,
     /// Whether that file has all decisions.
     pub is_written: bool,
+    /// Whether that file had corrections when it was last read.
+    pub has_edits: bool,
 }
 
 impl RunOnDisk {
@@ -62,6 +64,7 @@ impl RunOnDisk {
             file,
             stamps: Vec::new(),
             is_written: false,
+            has_edits: false,
         };
         Ok((run, opened))
     }
@@ -74,8 +77,9 @@ impl RunOnDisk {
     pub fn read_edits(&mut self, opened: &Reopened) {
         self.stamps = self.read_stamps();
         self.is_written = false;
-        if let Err(error) = take_up_edits(opened) {
-            notify(&format!("warning: {error:#}"));
+        match take_up_edits(opened) {
+            Ok(found) => self.has_edits = found.is_some_and(|(_, edits)| !edits.labels.is_empty()),
+            Err(error) => notify(&format!("warning: {error:#}")),
         }
     }
 

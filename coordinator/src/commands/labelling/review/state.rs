@@ -127,7 +127,7 @@ impl ReviewState {
 
     /// Leaves the labels' file in step with the decisions, however the review has ended. Returns the closing lines.
     pub fn stop(&mut self) -> Vec<String> {
-        let has_work = !self.decisions.is_empty() || self.has_just_undone;
+        let has_work = !self.decisions.is_empty() || self.has_just_undone || self.on_disk.has_edits;
         if has_work
             && !self.is_finished
             && let Err(error) = self.finish()
