@@ -9,4 +9,4 @@ NATIVE = (
 )
 TORCH = f"{NATIVE} --set learner.backend=torch --ranks 2"
 # For tests that look at a running cluster, and need no result.
-ENDLESS = f"{NATIVE} --set run.steps=5000"
+ENDLESS = f"{NATIVE} --set run.steps=5000 --set sentinel.on_trip=note"

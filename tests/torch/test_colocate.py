@@ -62,7 +62,7 @@ def test_a_kill_in_either_phase_recovers(tmp_path, launched, request):
         outside = subprocess.Popen(f"{server(tmp_path)} --port {port} --enable-sleep-mode".split(), cwd=ROOT)
         request.addfinalizer(outside.kill)
     victims = ["server.py", "rollout-worker"] if launched else ["quorum_torch", "rollout-worker", "--workers"]
-    run, kills = colocated(tmp_path, "run.steps=24", 'train.freeze=["embeddings"]', port=port), []
+    run, kills = colocated(tmp_path, "run.steps=24", "sentinel.on_trip=note", 'train.freeze=["embeddings"]', port=port), []
     for victim in victims:
         for phase in ("wake", "sleep"):
             seen = len(events(tmp_path, phase))
