@@ -14,7 +14,7 @@ use quorum_core::config::{RunConfig, exported};
 use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_labels::forgetting::ForgettingLevel;
-use quorum_labels::outcome::Level;
+use quorum_labels::outcome::{Level, Outcome};
 use quorum_model::rounding::{Half, measure_retained};
 use quorum_model::{Checkpoint, Partition, PromptFrame, SaveDtype, SaveOptions};
 use quorum_preflight::prepare::MODEL_AS_GIVEN;
@@ -207,15 +207,19 @@ fn warn_of_drift(run: &Path, facts: &Facts) {
     }
 }
 
+pub(super) fn warn_if_worse(outcome: &Outcome) {
+    if outcome.level == Level::Worse {
+        notify(&format!("warning: this model was measured as worse: {}", outcome.in_brief()));
+    }
+}
+
 /// Warns if the model learned nothing, or was measured as worse than the start model on any questions.
 fn warn_of_regressions(facts: &Facts) {
     let outcome = &facts.outcome;
     if outcome.nothing_learned {
         notify(&format!("warning: {outcome}"));
     }
-    if outcome.level == Level::Worse {
-        notify(&format!("warning: this model was measured as worse: {}", outcome.in_brief()));
-    }
+    warn_if_worse(outcome);
     if let Some(result) = &facts.forgetting
         && result.level == ForgettingLevel::Warning
     {

@@ -7,10 +7,8 @@ use super::export_options::{Dtype, ExportOptions};
 use crate::options::RunOptions;
 use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, ensure};
-use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, exported, load_resolved, preset};
-use quorum_labels::outcome::Level;
 use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
@@ -86,9 +84,8 @@ impl QueriedModel {
         let (history, _) = crate::runs::stored::read_run(run_dir)?;
         let findings = checkpoint::load_findings(run_dir, &history)?;
         checkpoint::refuse_ruined_run(run_dir, &history, &findings)?;
-        let outcome = findings.find_good_step().map(|step| findings.conclude_step(step));
-        if let Some(worse) = outcome.filter(|outcome| outcome.level == Level::Worse) {
-            notify(&format!("warning: this model was measured as worse: {}", worse.in_brief()));
+        if let Some(step) = findings.find_good_step() {
+            super::export::warn_if_worse(&findings.conclude_step(step));
         }
         Ok(())
     }

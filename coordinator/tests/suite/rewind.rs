@@ -27,19 +27,16 @@ async fn life(dir: &Path, set: &[&str], other: bool, stop_before: Option<u64>) -
     (learner.batches.iter().map(|(step, _)| *step).collect(), end)
 }
 
+/// Nine steps, of which only every fourth is saved.
+const NINE_STEPS: [&str; 5] =
+    ["run.steps=9", "checkpoint.every=4", "eval.every=3", "checkpoint.keep_best=false", "cluster.heartbeat_seconds=5"];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn steps_behind_the_checkpoint_are_done_anew_and_none_before_it() {
     for (lag, stopped, retained) in [(0, 7, 4), (1, 7, 4), (3, 7, 4), (2, 3, 0)] {
         let scratch = tempfile::tempdir().unwrap();
         let lag = format!("rollout.max_lag={lag}");
-        let set = [
-            "run.steps=9",
-            "checkpoint.every=4",
-            "eval.every=3",
-            "checkpoint.keep_best=false",
-            "cluster.heartbeat_seconds=5",
-            &lag,
-        ];
+        let set = [&NINE_STEPS[..], &[&lag]].concat();
         let dir = scratch.path();
         let run = scratch.path().join("run");
         life(dir, &set, false, Some(stopped)).await;
@@ -83,14 +80,7 @@ async fn a_run_on_gpus_returns_to_its_checkpoint_by_itself() {
     {
         let scratch = tempfile::tempdir().unwrap();
         let lag = format!("rollout.max_lag={lag}");
-        let set = [
-            "run.steps=9",
-            "checkpoint.every=4",
-            "eval.every=3",
-            "checkpoint.keep_best=false",
-            "cluster.heartbeat_seconds=5",
-            &lag,
-        ];
+        let set = [&NINE_STEPS[..], &[&lag]].concat();
         let dir = scratch.path();
         let mut c = Coordinator::start(dir, &set);
         let worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));

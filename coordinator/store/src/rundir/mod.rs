@@ -110,7 +110,7 @@ impl RunDir {
                 return Err(RunDirError::NoRun { path: path.to_path_buf(), missing });
             }
         }
-        // An earlier release or a copy may have left it open.
+        // Copying or unpacking a run may have opened it to other accounts.
         private::create_dir(path).map_err(io_error(path, "close to other accounts"))?;
         let dir = Self::lock(path)?;
         dir.folders()?;
