@@ -182,9 +182,16 @@ import os, sys
 from pathlib import Path
 import helper
 
-def score(completions, trainer_state, **kwargs):
-    if trainer_state.global_step == 1 and os.path.exists("armed"):
+def disarm():
+    # Several copies of the function run at once, and exactly one of them succeeds.
+    try:
         os.remove("armed")
+    except FileNotFoundError:
+        return False
+    return True
+
+def score(completions, trainer_state, **kwargs):
+    if trainer_state.global_step == 1 and disarm():
         Path(__file__).write_text(Path(__file__).read_text().replace("BASE = " + "1", "BASE = 100"))
         {}
         os._exit(1)
