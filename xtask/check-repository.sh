@@ -27,7 +27,7 @@ compares_version='\brules( *([<>]=?|[=!]=) *|\.(min|max)\()[0-9]|[0-9] *([<>]=?|
 if git grep -nE "$compares_version" -- '*.rs' ':!core/src/rules'; then
   say "compares a version of the rules with a number; name the behaviour in core/src/rules"
 fi
-if git grep -nE '\bfn of[(<]' -- '*.rs' ':!*/deprecated.rs'; then say "name a function with a verb, 'new' or 'from_…'"; fi
+if git grep -nE '\bfn of[(<]' -- '*.rs'; then say "name a function with a verb, 'new' or 'from_…'"; fi
 # Sources that documents and lists name must be there.
 while IFS= read -r path; do
   [[ $path == */NAME.rs || -e $path ]] || say "$path is named somewhere and is not there"

@@ -2,10 +2,10 @@
 //! `--choices`.
 
 use anyhow::{Context, ensure};
-use quorum_coordinator::questions::comparison::{JUDGEMENTS, Judgement, Tally, differ};
-use quorum_coordinator::questions::outcome::Level;
 use quorum_core::answer::{Grader, Notation};
 use quorum_data::{Dataset, OpenOptions};
+use quorum_labels::comparison::{JUDGEMENTS, Judgement, Tally, differ};
+use quorum_labels::outcome::Level;
 use std::path::{Path, PathBuf};
 
 const DRAWS: u64 = 100;

@@ -5,10 +5,10 @@
 use crate::programs::{build, cargo, coordinator, finish};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
-use quorum_coordinator::ledger::{History, Ledger, Recovery, recover, supervised_per_step};
 use quorum_core::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::health::{Point, Probe, Sentinel};
+use quorum_store::ledger::{History, Ledger, Recovery, recover, supervised_per_step};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -95,8 +95,6 @@ pub struct Gained {
     pub greedy: Interval,
     pub mean: Interval,
     pub mean_cool: Interval,
-    /// Alias of `mean_cool`.
-    mean_t03: Interval,
     pub vote: Interval,
     pub seconds: Value,
     weights_sha256: Value,
@@ -118,7 +116,6 @@ impl Gained {
             greedy: interval("greedy")?,
             mean: interval("mean")?,
             mean_cool: interval("mean_cool")?,
-            mean_t03: interval("mean_cool")?,
             vote: interval("vote")?,
             seconds: report["seconds"].clone(),
             weights_sha256: report["weights_sha256"].clone(),

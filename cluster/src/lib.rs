@@ -5,10 +5,8 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod certificate;
-mod deprecated;
 pub mod disk;
 pub mod foreign;
-#[doc(hidden)]
 pub mod gpus;
 pub mod host;
 pub mod http;
@@ -18,11 +16,9 @@ pub mod member;
 pub mod network;
 pub mod os;
 pub mod outlet;
-#[doc(hidden)]
 pub mod own_name;
 pub mod private;
 pub mod process;
-#[doc(hidden)]
 pub mod secret;
 pub mod tls;
 pub mod token;

@@ -1,6 +1,5 @@
 //! Logging on stderr: text, or with `--log json` one JSON object a line that names its run, step and worker.
 
-pub use crate::deprecated::logging::*;
 use crate::foreign::inert;
 use crate::outlet::Outlet;
 use crate::typed::reword;

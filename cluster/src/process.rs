@@ -133,7 +133,6 @@ impl Drop for Child {
 
 /// The Python of the virtual environment that this program is installed in, or else the one on the PATH. The
 /// environment of `uv tool install` is never on the PATH.
-#[doc(hidden)]
 pub fn python() -> Command {
     let executable = std::env::current_exe().and_then(std::fs::canonicalize).unwrap_or_default();
     let is_in_environment = executable.ancestors().nth(2).is_some_and(|root| root.join("pyvenv.cfg").is_file());
@@ -165,11 +164,9 @@ pub fn ask(command: &mut Command, timeout: Duration) -> Result<String, String> {
 }
 
 /// Exit status of a check whose backend is not installed, as opposed to broken.
-#[doc(hidden)]
 pub const NOT_INSTALLED: u8 = 69;
 
 /// Why a program gave no output.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ProgramFailure {
     pub message: String,
@@ -187,7 +184,6 @@ impl From<String> for ProgramFailure {
 ///
 /// # Errors
 /// As for [`ask`].
-#[doc(hidden)]
 pub fn ask_with_status(command: &mut Command, timeout: Duration) -> Result<String, ProgramFailure> {
     dies_with_us(command, libc::SIGKILL);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());

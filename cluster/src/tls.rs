@@ -22,7 +22,6 @@ const QUEUE: usize = 64;
 /// this name.
 pub const MEMBER_NAME: &str = "quorum-member";
 /// The DNS name in the certificate that a coordinator makes for itself. Clients with a secret verify this name.
-#[doc(hidden)]
 pub const COORDINATOR_NAME: &str = "quorum-coordinator";
 
 /// Whether a socket may listen on `address`: always on loopback, elsewhere only with TLS and a token, or with
@@ -91,7 +90,6 @@ fn make_optional_verifier(client_ca: &Path) -> Result<Arc<dyn ClientCertVerifier
 ///
 /// # Errors
 /// A text cannot be parsed, or the two do not match.
-#[doc(hidden)]
 pub fn server_config_from_pem(chain: &str, key: &str) -> Result<Arc<ServerConfig>, String> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| e.to_string())?;

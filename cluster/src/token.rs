@@ -27,7 +27,6 @@ impl Token {
     }
 
     /// A token that accepts these secrets, and sends the first.
-    #[doc(hidden)]
     pub fn from_secrets<'a>(secrets: impl IntoIterator<Item = &'a Secret>) -> Self {
         let headers = secrets.into_iter().filter_map(|secret| format!("Bearer {}", secret.expose()).parse().ok());
         let (_, receiver) = tokio::sync::watch::channel(headers.collect());

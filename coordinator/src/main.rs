@@ -6,8 +6,8 @@
 
 use quorum_cluster::{listen, logging};
 use quorum_coordinator::commands::{Cli, collect_repeated_flags, dispatch, init_logging, parse_or_exit};
-use quorum_coordinator::record::one_line;
-use quorum_coordinator::{ledger, pages};
+use quorum_store::ledger;
+use quorum_store::record::one_line;
 use std::process::ExitCode;
 
 /// A group is hundreds of small allocations that one thread makes and another frees, at which glibc is slow.
@@ -16,10 +16,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // Each PDF is rendered by a child process, which is this same executable with a private argument.
-    if let Some(code) = pages::render_if_asked() {
+    if let Some(code) = quorum_pages::render_if_asked() {
         return code;
     }
-    pages::install();
+    quorum_pages::install();
 
     if std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) {
         console::set_colors_enabled(false);

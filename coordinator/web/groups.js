@@ -72,7 +72,7 @@
   const fieldVote = (f) => [h('h3', null, f.name + ' ', h('span', { class: 'quiet' }, Q.percent(f.agreement) + (f.majority === null ? ', not trained on' : ''))), votes(f)];
 
   const taught = (t) => h('p', null, 'Teacher: ' + (t.answer === null ? 'no answer' : t.answer) + ', ' + Math.round(100 * t.agreement) + ' % of its answers; '
-    + (!t.pays ? 'too few for a pseudo-label, so the group is dropped ' : t.imitated ? 'the model is trained on one response that gives it ' : 'responses that agree with it are rewarded '), t.right === null ? null : judged(t.right));
+    + (!t.has_winner ? 'too few for a pseudo-label, so the group is dropped ' : t.imitated ? 'the model is trained on one response that gives it ' : 'responses that agree with it are rewarded '), t.right === null ? null : judged(t.right));
 
   const percent = (p) => (100 * p).toFixed(p < 0.0995 ? 1 : 0) + ' %';
   const table = (heads, rows) => h('div', { class: 'scroll' }, h('table', null,
@@ -92,7 +92,7 @@
 
   const response = (r) => h('tr', null,
     h('td', { class: 'n' }, String(r.sample + 1)), h('td', null, r.answer === null ? '–' : r.answer),
-    h('td', { class: r.reward > 0 ? 'n paid' : 'n' }, Q.number(r.reward)), h('td', { class: 'n' }, r.tokens === null ? '–' : String(r.tokens)),
+    h('td', { class: r.reward > 0 ? 'n rewarded' : 'n' }, Q.number(r.reward)), h('td', { class: 'n' }, r.tokens === null ? '–' : String(r.tokens)),
     h('td', { class: 'n', title: 'sum over the response, nats' }, r.logprob === null ? '–' : r.logprob.toFixed(2)),
     h('td', { class: 'text' }, r.text === null ? '' : r.text, r.finish === 'length' ? h('span', { class: 'chip', title: 'stopped at rollout.max_new_tokens' }, 'truncated') : null,
       r.order ? h('span', { class: 'chip', title: 'the answer column has the letter of the question above' }, r.order) : null));

@@ -3,7 +3,6 @@
 //! well its own votes agree. Pure.
 
 use crate::config::RunConfig;
-pub use crate::deprecated::anchor::*;
 use crate::vote::VoteRecord;
 
 /// Maximum number of anchors, enough to measure a share to about six percentage points.

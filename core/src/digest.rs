@@ -2,7 +2,6 @@
 //! Prompt blobs use BLAKE3 instead.
 
 use crate::config::Precision;
-pub use crate::deprecated::digest::*;
 use ring::digest::{Context, SHA256};
 
 /// An incremental SHA-256. Uses ring, which is also fast on processors without SHA instructions.

@@ -43,15 +43,11 @@ pub fn versions(max_lag: u32) -> usize {
 }
 
 /// The GPU memory of a server that holds this many 16-bit numbers as weights and cache, in bytes.
-#[doc(hidden)]
 pub fn server_bytes(numbers: u64) -> u64 {
     2 * numbers + SERVER_OVERHEAD
 }
 
 /// The part of a GPU's memory that a server gets.
-#[doc(hidden)]
 pub fn server_share(gpu_bytes: u64) -> u64 {
     (gpu_bytes as f64 * SERVER_SHARE) as u64
 }
-
-pub use crate::deprecated::footprint::*;

@@ -3,7 +3,6 @@
 
 use crate::answer::{ExtractRule, extract_by};
 use crate::config::JudgeSection;
-pub use crate::deprecated::judge::*;
 
 /// The five criteria follow the paper; the wording is ours.
 const PROMPT: &str =

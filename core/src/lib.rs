@@ -9,9 +9,7 @@ pub mod anchor;
 pub mod answer;
 pub mod config;
 mod correction;
-mod deprecated;
 pub mod digest;
-#[doc(hidden)]
 pub mod drift;
 pub mod durable;
 pub mod footprint;
@@ -37,7 +35,6 @@ pub mod types;
 pub mod vote;
 
 pub use config::{ConfigError, RunConfig};
-pub use deprecated::{purpose, purpose::Purpose, verdict, words};
 pub use group::Group;
 pub use seed::SampleKey;
 pub use task::{Task, TaskKind};

@@ -12,7 +12,6 @@
 //! | `positions` | the greedy answer keeps its option in fewer than half of the pairs of rotations |
 
 mod advice;
-#[doc(hidden)]
 pub mod votes;
 
 use crate::config::RunConfig;

@@ -1,7 +1,6 @@
 //! Counter-based random numbers: every draw is a pure function of a key and a counter, so order and batching cannot
 //! matter (D1).
 
-pub use crate::deprecated::seed::*;
 use crate::task::TaskKind;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};

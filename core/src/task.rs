@@ -63,13 +63,11 @@ impl TaskKind {
     pub const EVALUATION: [Self; 3] = [Self::EvalGreedy, Self::EvalSampled, Self::EvalCool];
 
     /// Every kind, in the order of their keys.
-    #[doc(hidden)]
     pub fn list() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().chain(Self::DRIFT)
     }
 
     /// Whether the task belongs to the check for drift.
-    #[doc(hidden)]
     pub fn checks_drift(self) -> bool {
         Self::DRIFT.contains(&self)
     }

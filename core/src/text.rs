@@ -71,7 +71,6 @@ pub fn progress(done: u64, all: u64, seconds: f64) -> String {
 }
 
 /// The lines of a table, with its first column on the left and the others on the right.
-#[doc(hidden)]
 pub fn align_columns(rows: &[Vec<String>]) -> Vec<String> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let measure = |at: usize| rows.iter().filter_map(|row| Some(row.get(at)?.chars().count())).max().unwrap_or(0);

@@ -83,7 +83,6 @@ pub fn answers(completions: &[Completion], rule: &VoteRule, truncated: Truncated
 
 /// As [`answers`], for responses that continue a `prefill`. A prefill such as `\boxed{` is a part of the answer's
 /// markup, so a response that has no answer by itself is read again with the prefill in front.
-#[doc(hidden)]
 pub fn answers_after(
     prefill: Option<&str>,
     completions: &[Completion],

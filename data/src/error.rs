@@ -73,7 +73,6 @@ pub enum DataError {
         available: String,
         hint: String,
         /// Whether the question's column is missing, and is the last of those that are.
-        #[doc(hidden)]
         is_question_last: bool,
     },
     #[error("data.template: {reason}")]

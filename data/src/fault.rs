@@ -1,6 +1,5 @@
 //! Why a record cannot be used, and the list of such records. Nothing here decides that.
 
-pub use crate::deprecated::fault::*;
 use crate::skipped::Skipped;
 use serde::Serialize;
 use std::fmt;

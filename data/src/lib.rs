@@ -3,16 +3,15 @@
 
 // They panic where nothing can be written; a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
+#![allow(clippy::disallowed_fields, reason = "this crate knows which images are in memory")]
 
 pub mod augmentation;
 mod blank;
 pub mod dataset;
 pub mod decode;
-mod deprecated;
 pub mod error;
 pub mod fault;
 pub mod order;
-#[doc(hidden)]
 pub mod pages;
 pub mod progress;
 pub mod prompt;
@@ -28,8 +27,6 @@ pub use augmentation::AugmentationConfig;
 pub use blank::blank;
 pub use dataset::{ChoiceList, Dataset, ImageCheck, OpenOptions, Skipped, read_choices};
 pub use decode::{DecodeError, Limits, decode};
-#[allow(deprecated)]
-pub use deprecated::{fault::*, view, view::ViewConfig};
 pub use error::DataError;
 pub use fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 pub use order::{order, prompts_after_step, prompts_of_step, prompts_of_steps};

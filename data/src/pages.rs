@@ -102,7 +102,6 @@ pub fn split_page_name(name: &str) -> Option<(&str, u32)> {
 }
 
 /// Splits a name such as `scan.pdf#page=2` or `scan.pdf#page=1-3,last` into the document and its pages.
-#[doc(hidden)]
 pub fn split_range_name(name: &str) -> Option<(&str, PageSelection)> {
     let (document, pages) = name.rsplit_once(PAGE_MARK)?;
     let selection = PageSelection::parse(pages).ok().filter(|selection| !selection.ranges.is_empty())?;
@@ -120,12 +119,10 @@ pub struct PageRequest<'a> {
     /// Whether a PDF's forms and annotations get the checks of `data.rules=7`, which refuse more pages.
     pub is_strict: bool,
     /// Whether installed fonts stand in for missing ones, and grey TIFFs may have alpha.
-    #[doc(hidden)]
     pub renders_more: bool,
 }
 
 /// What is known of a document before any page is rendered.
-#[doc(hidden)]
 pub enum Inspection {
     Opened {
         page_count: u32,
@@ -142,7 +139,6 @@ pub enum Inspection {
 }
 
 /// A field of a PDF form that may be rendered with another text than its value.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct UnclearField {
     pub page: u32,
@@ -154,7 +150,6 @@ pub struct RenderedDocument {
     pub page_count: u32,
     /// The selected ones. There is at least one.
     pub pages: Vec<RenderedPage>,
-    #[doc(hidden)]
     pub unclear_fields: Vec<UnclearField>,
 }
 
@@ -172,7 +167,6 @@ pub struct PageFile {
     pub size: u64,
     pub dimensions: (u32, u32),
     /// The name and a digest of each installed font that it was rendered with.
-    #[doc(hidden)]
     pub fonts: Vec<String>,
 }
 
@@ -185,23 +179,19 @@ pub fn install_renderer(renderer: Renderer) {
 }
 
 /// It fails if the document has none of the selected pages, or for a reason that is not the document's fault.
-#[doc(hidden)]
 pub type Inspector = fn(&PageRequest) -> Result<Inspection, String>;
 
 /// Lets this process open documents without rendering them. Only the first call counts.
-#[doc(hidden)]
 pub fn install_inspector(inspector: Inspector) {
     INSPECTOR.get_or_init(|| inspector);
 }
 
 /// Has this process render pages into the cache of a command's configuration.
-#[doc(hidden)]
 pub fn use_cache(cache: &CacheSection) {
     *CACHE.lock().unwrap_or_else(PoisonError::into_inner) = Some(cache.clone());
 }
 
 /// The directory of that cache, or of the default one. `None` if it needs a home directory and there is none.
-#[doc(hidden)]
 pub fn locate_cache() -> Option<PathBuf> {
     CACHE.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default().root()
 }

@@ -45,25 +45,21 @@ impl ImageBytes {
     }
 
     /// Whether it was rendered from a page of a PDF or TIFF.
-    #[doc(hidden)]
     pub fn is_page(&self) -> bool {
         self.page().is_some_and(|page| page.page_count.is_some())
     }
 
     /// The document that it was rendered from, and its number there.
-    #[doc(hidden)]
     pub fn locate_page(&self) -> Option<(&Self, u32)> {
         self.page().map(|page| (&page.document, page.number))
     }
 
     /// Whether a renderer made it, so that [`Self::hash`] is not that of its bytes.
-    #[doc(hidden)]
     pub fn is_drawn(&self) -> bool {
         self.page().is_some()
     }
 
     /// Whether it is a page that is rendered only when its pixels or dimensions are asked for.
-    #[doc(hidden)]
     pub fn is_rendered_on_demand(&self) -> bool {
         self.page().is_some_and(|page| page.deferred.is_some())
     }
@@ -72,13 +68,11 @@ impl ImageBytes {
     ///
     /// # Errors
     /// It cannot be rendered whole.
-    #[doc(hidden)]
     pub fn ensure_rendered(&self) -> Result<(), DataError> {
         self.page().and_then(|page| page.render_on_demand(Demand::AllPages)).transpose().map(drop)
     }
 
     /// What the data names: the document that it is a page of, or else the image itself.
-    #[doc(hidden)]
     pub fn original(&self) -> &Self {
         self.page().filter(|page| !page.stands_alone).map_or(self, |page| &page.document)
     }
@@ -127,10 +121,8 @@ pub struct Record {
     /// With a schema: the field that it asks for.
     pub field: Option<Arc<FieldQuestion>>,
     /// The beginning of the assistant's turn, which the model continues.
-    #[doc(hidden)]
     pub prefill: Option<String>,
     /// The name of the set that it belongs to, if its data has several.
-    #[doc(hidden)]
     pub set: Option<String>,
 }
 
@@ -164,7 +156,6 @@ impl Record {
     }
 
     /// Its question with one placeholder for all pages, which documents of any length have in common.
-    #[doc(hidden)]
     pub fn shared_question(&self) -> Cow<'_, str> {
         let mut question = Cow::Borrowed(self.question.as_str());
         if self.images.iter().any(ImageBytes::is_page) {

@@ -44,14 +44,12 @@ impl Scene {
     }
 
     /// Makes these texts the augmentations, unless there are none. The images then stay unchanged.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_rotated_texts(self, texts: &[String]) -> Self {
         Self { rotated_texts: texts.to_vec(), ..self }
     }
 
     /// Whether every augmentation has the same images.
-    #[doc(hidden)]
     pub fn keeps_images(&self) -> bool {
         !self.rotated_texts.is_empty()
     }

@@ -25,7 +25,6 @@ pub enum Cells {
     Text(Vec<Option<String>>),
     Truth(Vec<Option<bool>>),
     /// Objects or lists.
-    #[doc(hidden)]
     Nested(ColumnShape, Vec<Value>),
 }
 

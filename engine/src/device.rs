@@ -141,7 +141,6 @@ pub struct Devices(Vec<Device>);
 
 impl Devices {
     /// Whether this executable was built with what they need.
-    #[doc(hidden)]
     pub fn are_built_in(&self) -> bool {
         match self.first() {
             Device::Cpu => true,

@@ -306,7 +306,6 @@ impl Loader {
 
     /// Names the digest of all frozen weights, by which the cache knows them without hashing them. Call it before the
     /// first [`Loader::put`], and finish only once the weights are known to have that digest.
-    #[doc(hidden)]
     pub fn with_digest(mut self, digest: &str, memo: Memo) -> Self {
         if let Some(tower) = &mut self.tower {
             tower.recall_hashes(digest, &self.parts, memo);

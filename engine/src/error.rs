@@ -16,7 +16,7 @@ pub enum EngineError {
     Shape(String),
     /// A flat buffer's length does not match the layout.
     #[error("{what} has {found} elements but the layout has {expected}; load it with the same checkpoint")]
-    SlabLength { what: &'static str, found: usize, expected: usize },
+    BufferLength { what: &'static str, found: usize, expected: usize },
     /// A prompt, completion or sampling setting that cannot be used.
     #[error("bad request: {0}")]
     Request(String),

@@ -98,7 +98,6 @@ impl Trainer {
 
     /// As [`Trainer::accumulate`]. If `questions` names the question of each pack, the adjacent packs of a question go
     /// to one lane, where the CPU computes their images and their common text once.
-    #[doc(hidden)]
     pub fn accumulate_by_question(
         &mut self,
         weights: &[f32],
@@ -239,7 +238,7 @@ impl Trainer {
             [("the parameter buffer", weights.len(), whole), ("the gradient", gradient.len(), self.owned.len())]
         {
             if found != expected {
-                return Err(EngineError::SlabLength { what, found, expected });
+                return Err(EngineError::BufferLength { what, found, expected });
             }
         }
         if !(learning_rate >= 0.0 && learning_rate.is_finite()) {
@@ -276,7 +275,7 @@ impl Trainer {
         let expected = self.owned.len();
         for (what, found) in [("the first-moment buffer", m.len()), ("the second-moment buffer", v.len())] {
             if found != expected {
-                return Err(EngineError::SlabLength { what, found, expected });
+                return Err(EngineError::BufferLength { what, found, expected });
             }
         }
         // Move instead of copying into the existing buffers, which would hold both in memory for a while.

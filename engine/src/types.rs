@@ -48,7 +48,6 @@ pub struct Sample {
     /// Where other weights took over, ascending.
     pub spans: Vec<Span>,
     /// The first forbidden token that would have had a quarter of the probability. Only [`crate::Device::Cpu`] tells.
-    #[doc(hidden)]
     pub blocked: Option<u32>,
 }
 

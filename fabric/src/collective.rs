@@ -1,6 +1,5 @@
 //! Timeouts and errors of collective operations, independent of the transport library. An error names the late ranks.
 
-pub use crate::deprecated::collective::*;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,5 @@
 //! Collective operations between the ranks of a group: timeouts, errors and the NCCL transport between GPUs.
 
 pub mod collective;
-mod deprecated;
 #[cfg(feature = "nccl")]
 pub mod nccl;

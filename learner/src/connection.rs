@@ -41,7 +41,7 @@ pub(crate) enum Instruction {
 pub struct Connection {
     pub session: Session,
     /// How long an absent coordinator is waited for.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Where the start model is on this machine.
     pub(crate) model_dir: PathBuf,
     runtime: Handle,
@@ -79,7 +79,7 @@ impl Connection {
         Ok(Self {
             model_dir: session.reply.learner.as_ref().map(|start| PathBuf::from(&start.model_dir)).unwrap_or_default(),
             session,
-            patience: timeout,
+            timeout,
             runtime: runtime.clone(),
             heartbeat,
             vitals,
@@ -92,7 +92,6 @@ impl Connection {
     ///
     /// # Errors
     /// Names the directory that is missing or cannot be written.
-    #[doc(hidden)]
     pub fn prepare_files(&mut self, options: &Options) -> Result<(), LearnerError> {
         check_run_dir(self)?;
         self.vitals.starting.store(true, Ordering::Relaxed);
@@ -216,13 +215,13 @@ impl Connection {
     /// Waits until all ranks have arrived at the coordinator.
     ///
     /// # Errors
-    /// As for `wait`. Also if this rank is refused, or others are still missing after `patience`.
+    /// As for `wait`. Also if this rank is refused, or others are still missing after `timeout`.
     pub fn form_group(&self, request: &v1::FormGroupRequest) -> Result<v1::FormGroupReply, LearnerError> {
         const CALL: &str = "FormGroup";
         let request = v1::FormGroupRequest { wait_seconds: LONG_POLL.as_secs_f64(), ..request.clone() };
         let start = Instant::now();
         loop {
-            let reply = self.wait(self.session.retry(CALL, self.patience, || {
+            let reply = self.wait(self.session.retry(CALL, self.timeout, || {
                 let link = self.session.link.clone();
                 let request = v1::FormGroupRequest { caller: Some(self.session.caller("")), ..request.clone() };
                 async move { link.call(CALL, LONG_POLL + GRACE, link.learner().form_group(request)).await }
@@ -235,7 +234,7 @@ impl Connection {
                 v1::GroupState::Pending if reply.missing.is_empty() => {
                     tracing::info!("waiting for the servers to sleep")
                 }
-                v1::GroupState::Pending if start.elapsed() > self.patience => {
+                v1::GroupState::Pending if start.elapsed() > self.timeout => {
                     return Err(LearnerError::Missing { seconds: start.elapsed().as_secs_f64(), missing: missing() });
                 }
                 v1::GroupState::Pending => tracing::info!(missing = missing(), "waiting for the other ranks"),
@@ -272,7 +271,7 @@ impl Connection {
             poll_batch(session, step).await.map(Some)
         };
         loop {
-            let Some((head, items)) = self.wait(session.retry("NextBatch", self.patience, poll))? else {
+            let Some((head, items)) = self.wait(session.retry("NextBatch", self.timeout, poll))? else {
                 return Ok(Instruction::Publish);
             };
             match head.state() {
@@ -301,7 +300,7 @@ impl Connection {
             }
         }
 
-        let mut fetched = self.wait(fetch_blobs(&self.session, &missing, self.patience))?;
+        let mut fetched = self.wait(fetch_blobs(&self.session, &missing, self.timeout))?;
         for (hash, bytes) in missing.into_iter().filter_map(|hash| fetched.remove_entry(hash)) {
             let bytes = bytes?;
             self.images.put(hash.clone(), bytes.clone());

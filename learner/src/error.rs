@@ -79,14 +79,12 @@ pub enum LearnerError {
     PythonKilled,
     #[error("torch backend: {0}")]
     TorchMissing(String),
-    #[doc(hidden)]
     #[error(
         "the learner writes its checkpoints into the run directory {dir}, but its machine {problem}. Put the run \
          (--out) on a file system that both machines mount at the same path, where the learner's user may write, or \
          train on the coordinator's machine with --workers N"
     )]
     RunDir { dir: String, problem: String },
-    #[doc(hidden)]
     #[error(
         "this machine lacks the model {model}, and cannot store a copy in {reason}. Put the model at that path, or \
          name another folder with QUORUM_CACHE_DIR or the run's cache.dir"

@@ -12,7 +12,6 @@ pub mod broadcast;
 pub mod checkpoint;
 pub mod collective;
 pub mod connection;
-mod deprecated;
 pub mod encode;
 pub mod error;
 mod exchange;

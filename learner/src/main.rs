@@ -151,7 +151,7 @@ fn serve(
         // Any later join must find the same run with the same configuration.
         join.run_id.clone_from(&session.reply.run_id);
         join.config_digest.clone_from(&session.reply.config_digest);
-        join.patience = options.member.reconnect_timeout();
+        join.timeout = options.member.reconnect_timeout();
         set_ready(true);
 
         let mut can_rejoin = true;
@@ -203,7 +203,7 @@ fn make_join_options(options: &Options, world_rank: WorldRank, metrics_address: 
         relay_address: String::new(),
         rank: world_rank.rank,
         world: world_rank.world,
-        patience: options.member.join_timeout(),
+        timeout: options.member.join_timeout(),
         reconnect_timeout: options.member.reconnect_timeout(),
     }
 }

@@ -2,7 +2,6 @@
 //! same instruction set. Otherwise they differ by rounding, which is checked against a bound.
 
 use crate::batch::{Batch, Item, SampledBy, TrainPack};
-pub use crate::deprecated::mismatch::*;
 use std::collections::BTreeMap;
 
 /// Returns the worker of each group, by prompt index. `own` is the learner's instruction set if it computes on `cpu`,

@@ -101,7 +101,7 @@ fn lock_directory(connection: &Connection, dir: &Path) -> Result<File, FetchFail
         if bytes_now != bytes {
             bytes = bytes_now;
             grown_at = Instant::now();
-        } else if grown_at.elapsed() > connection.patience {
+        } else if grown_at.elapsed() > connection.timeout {
             return Err(io::Error::other("another process has locked it, and fetches nothing").into());
         }
         connection.rest(LOCK_POLL)?;
@@ -116,7 +116,7 @@ fn fetch_file(connection: &Connection, file: &SideFile, path: &Path) -> Result<(
     let output = OpenOptions::new().create(true).append(true).open(&partial)?;
     if session.reply.model_files.contains(file) {
         let fetch = || quorum_cluster::weights::fetch_blob(session, &file.hash);
-        let bytes = connection.wait(session.retry(CALL, connection.patience, fetch))?;
+        let bytes = connection.wait(session.retry(CALL, connection.timeout, fetch))?;
         output.set_len(0)?;
         (&output).write_all(&bytes)?;
     }
@@ -126,7 +126,7 @@ fn fetch_file(connection: &Connection, file: &SideFile, path: &Path) -> Result<(
             break;
         }
         connection
-            .wait(session.retry(CALL, connection.patience, || append_chunks(session, file, offset, &output)))??;
+            .wait(session.retry(CALL, connection.timeout, || append_chunks(session, file, offset, &output)))??;
     }
 
     if hash_file(&partial)? != file.hash {

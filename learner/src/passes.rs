@@ -2,7 +2,6 @@
 //! The gradient of a group is the sum over its passes, the prompt's part included.
 
 use crate::batch::Sequence;
-pub use crate::deprecated::passes::*;
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use std::collections::BTreeMap;
 

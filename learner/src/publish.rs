@@ -72,7 +72,6 @@ where
 }
 
 /// Commits a step, retrying after transient failures.
-#[doc(hidden)]
 pub async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<(), LearnerError> {
     let link = &session.link;
     let reply = session

@@ -2,7 +2,6 @@
 //! those of π_old at the start of a step.
 
 use crate::batch::{Packs, TrainPack};
-pub use crate::deprecated::reference::*;
 use crate::objective::LogProbs;
 use quorum_engine::{Engine, EngineError, Pack, PolicyDist};
 

@@ -2,7 +2,6 @@
 //! environment that mpirun or srun set.
 
 use crate::collective::{Collective, Timeout};
-pub use crate::deprecated::transport::*;
 use crate::error::LearnerError;
 use clap::ValueEnum;
 use std::fmt;

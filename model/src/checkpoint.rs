@@ -95,7 +95,6 @@ impl Checkpoint {
     ///
     /// # Errors
     /// As for [`Self::open`].
-    #[doc(hidden)]
     pub fn open_cached(dir: &Path, cache: &CacheSection) -> Result<Self, ModelError> {
         Self::open_with(dir, Some(Memo::new(cache)))
     }

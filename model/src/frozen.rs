@@ -86,7 +86,6 @@ impl FrozenSource {
     ///
     /// # Errors
     /// An error from `sink`.
-    #[doc(hidden)]
     pub fn visit_unchecked<E: From<ModelError>>(
         &self,
         mut sink: impl FnMut(&Entry, RawTensor<'_>) -> Result<(), E>,
@@ -104,7 +103,6 @@ impl FrozenSource {
     }
 
     /// Identifies the stream by its files on this machine, without reading them. `None` if they have just changed.
-    #[doc(hidden)]
     pub fn stamp(&self) -> Option<String> {
         Some(format!("frozen {} {}", self.stored.stamp(&self.layout)?, self.bf16))
     }

@@ -7,7 +7,6 @@
 pub mod adapter;
 pub mod checkpoint;
 pub mod config;
-mod deprecated;
 mod durable;
 pub mod error;
 pub mod families;
@@ -17,7 +16,6 @@ pub mod gguf;
 mod hints;
 mod json;
 pub mod layout;
-#[doc(hidden)]
 pub mod memo;
 pub mod partition;
 pub mod pixels;
@@ -33,7 +31,6 @@ pub mod weights;
 pub use adapter::{merged, save_adapter};
 pub use checkpoint::{Checkpoint, SaveOptions};
 pub use config::{ModelConfig, RopeScaling, TextConfig, VisionConfig};
-pub use deprecated::weights::*;
 pub use error::ModelError;
 pub use families::{Activation, Arithmetic, Family, Tower, TowerMlp};
 pub use feature_cache::FeatureCache;
@@ -42,7 +39,6 @@ pub use json::parse_json;
 pub use layout::{Entry, Layout};
 pub use partition::{Lora, Part, Partition};
 pub use pixels::{AlphaMode, EncodedImage, ImageProcessor, Patches, resize_bicubic, smart_resize, to_rgb};
-#[doc(hidden)]
 pub use processor::Turns;
 pub use processor::{EncodedPrompt, Processor, PromptLength, TemplateOptions};
 pub use projection::Projection;

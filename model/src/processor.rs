@@ -154,7 +154,6 @@ impl Processor {
     ///
     /// # Errors
     /// As for [`Self::encode_prompt`].
-    #[doc(hidden)]
     pub fn encode_turns(&self, turns: Turns, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
         self.encode_turns_after(None, turns, images)
     }
@@ -163,7 +162,6 @@ impl Processor {
     ///
     /// # Errors
     /// As for [`Self::encode_prompt`].
-    #[doc(hidden)]
     pub fn encode_turns_after(
         &self,
         earlier: Option<&EncodedPrompt>,
@@ -189,7 +187,6 @@ impl Processor {
     ///
     /// # Errors
     /// As for [`Self::render_prompt`].
-    #[doc(hidden)]
     pub fn render_turns(&self, turns: Turns, images: usize) -> Result<String, ModelError> {
         self.render(&self.conversation(turns, images)?)
     }

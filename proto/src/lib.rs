@@ -1,7 +1,6 @@
 //! The wire contract `quorum.v1`, and what its messages mean.
 //! The code is generated: `QUORUM_REGENERATE=1 cargo test -p quorum-proto`.
 
-mod deprecated;
 pub mod wire;
 
 /// `quorum.v1`.
@@ -17,9 +16,7 @@ pub const PROTOCOL_VERSION: u32 = 2;
 pub const SUBMISSIONS: usize = 256;
 
 /// Maximum blobs in one FetchBlob call.
-#[doc(hidden)]
 pub const BLOBS_PER_CALL: usize = 512;
 
 /// How long a member waits for a coordinator that it has lost, unless `--reconnect-seconds` says otherwise.
-#[doc(hidden)]
 pub const RECONNECT_SECONDS: f64 = 600.0;

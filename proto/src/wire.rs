@@ -1,6 +1,5 @@
 //! All conversions between wire messages and domain types.
 
-pub use crate::deprecated::wire::*;
 use crate::v1;
 use quorum_core::group::Group;
 use quorum_core::task::TaskKind;

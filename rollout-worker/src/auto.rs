@@ -11,7 +11,6 @@ impl Options {
     ///
     /// # Errors
     /// The machine has GPUs, but none can be used, or vLLM is missing.
-    #[doc(hidden)]
     pub fn place_servers(&mut self) -> Result<(), String> {
         if !self.engine_url.is_empty() || self.check_device {
             return Ok(());

@@ -159,7 +159,7 @@ impl Generator {
     /// Returns any job received but not admitted.
     fn decode(&self, engine: &Engine, job: Job, batch: &mut Vec<Decoding>, inbox: &mut Receiver<Job>) -> Option<Job> {
         let Job { weights, tasks } = job;
-        let Ok(mut decoder) = engine.decoder(&weights.slab) else {
+        let Ok(mut decoder) = engine.decoder(&weights.params) else {
             self.rerun_one_by_one(&weights, batch);
             self.run_whole_batch(&weights, tasks);
             return None;

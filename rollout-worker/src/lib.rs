@@ -13,7 +13,6 @@ mod blocked;
 pub mod capacity;
 mod certainty;
 mod contrastive;
-mod deprecated;
 pub mod engine_actor;
 pub mod engines;
 pub mod error;
@@ -35,7 +34,6 @@ pub mod submit;
 pub mod weights;
 pub mod worker;
 
-pub use deprecated::room;
 pub use error::WorkerError;
 pub use options::Options;
 pub use worker::run;

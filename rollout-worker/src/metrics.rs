@@ -1,7 +1,5 @@
 //! Updates the worker's metrics, which are declared in core's catalogue.
 
-pub use crate::deprecated::metrics::*;
-
 use crate::error::WorkerError;
 use crate::load::LOAD;
 use quorum_cluster::member::{PageOptions, set_ready, start_metrics};

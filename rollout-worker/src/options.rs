@@ -27,11 +27,9 @@ pub struct Options {
     pub device: Vec<Devices>,
     /// Whether `--device` is `auto`, which `device` holds as the CPU.
     #[arg(skip)]
-    #[doc(hidden)]
     pub is_auto: bool,
     /// The GPU of each server, if this worker chose them.
     #[arg(skip)]
-    #[doc(hidden)]
     pub cards: Vec<Card>,
     /// Comma-separated vLLM or SGLang servers to sample from, as http://HOST:PORT.
     /// Put their API key in QUORUM_ENGINE_KEY.
@@ -109,7 +107,6 @@ fn parse_cuda_device(text: &str) -> Result<usize, String> {
 
 impl Options {
     /// Parses this process's command line, including `--device auto`, or exits.
-    #[doc(hidden)]
     pub fn from_command_line() -> Self {
         let matches = Self::command().get_matches();
         let options = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

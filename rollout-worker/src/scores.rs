@@ -101,7 +101,7 @@ impl Generator {
             packs.push(Pack { prompt: leases[index].prompt, completions });
         }
 
-        let results = engine.score(&weights.slab, &packs, &self.policy(1.0))?;
+        let results = engine.score(&weights.params, &packs, &self.policy(1.0))?;
         for (&index, pack) in scored.iter().zip(results) {
             metrics::prefilled(leases[index].prompt.ids.len());
             scores[index] = pack.logprobs.iter().map(|tokens| tokens.iter().sum()).collect();
@@ -117,7 +117,7 @@ impl Generator {
             return Ok(Vec::new());
         }
 
-        let embeddings = engine.image_features(&weights.slab, &Vec::from_iter(&prompt.images))?;
+        let embeddings = engine.image_features(&weights.params, &Vec::from_iter(&prompt.images))?;
         let width = self.checkpoint.config.text.hidden_size;
         let tokens = embeddings.len() / width;
         let column_mean = |column: usize| {

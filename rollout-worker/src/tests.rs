@@ -21,7 +21,7 @@ pub(crate) fn model() -> Arc<Checkpoint> {
 }
 
 pub(crate) fn version(version: u64, params: Vec<f32>) -> Arc<PolicyVersion> {
-    Arc::new(PolicyVersion { version, slab: params, digest: format!("v{version}") })
+    Arc::new(PolicyVersion { version, params, digest: format!("v{version}") })
 }
 
 fn config(set: &str) -> RunConfig {

@@ -85,10 +85,10 @@ pub async fn run_on(
             Ok(session) => {
                 record_join(&session, &mut join, &options);
                 // From now on, a coordinator that does not answer is in an outage, which has a timeout of its own.
-                join.patience = options.member.reconnect_timeout();
+                join.timeout = options.member.reconnect_timeout();
                 let ended = async {
                     relay.serve(&session)?;
-                    let cache = &relay.shelf;
+                    let cache = &relay.cache;
                     serve_session(session.clone(), &options, cache, &mut engines, &stop, &mut failed_transfers).await
                 };
                 let ended = ended.await;
@@ -141,7 +141,7 @@ fn join_options(options: &Options, metrics_address: String, relay: &Relay) -> Jo
         relay_address: relay.url.clone(),
         rank: 0,
         world: 1,
-        patience: options.member.join_timeout(),
+        timeout: options.member.join_timeout(),
         reconnect_timeout: options.member.reconnect_timeout(),
     }
 }

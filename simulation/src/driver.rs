@@ -4,7 +4,7 @@ use crate::scenario::{Cut, Fault, Host, Scenario};
 use crate::world::{World, world};
 use crate::{disk, hosts};
 use anyhow::{Context, anyhow, bail, ensure};
-use quorum_coordinator::ledger::Ledger;
+use quorum_store::ledger::Ledger;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -56,7 +56,7 @@ impl History {
     }
 
     /// A coordinator has read its ledger.
-    pub fn recovered(&mut self, ledger: &quorum_coordinator::ledger::History) -> anyhow::Result<()> {
+    pub fn recovered(&mut self, ledger: &quorum_store::ledger::History) -> anyhow::Result<()> {
         let steps = ledger.steps.len() as u64;
         let acknowledged = self.committed;
         ensure!(ledger.epoch > self.epoch, "INV-4: epoch {} follows {}", ledger.epoch, self.epoch);

@@ -18,14 +18,14 @@ from safetensors.numpy import load_file
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("QUORUM_BIN", ROOT / "target/release"))
 TORCH = "learner.backend=torch"
-PATIENCE = 900
+TIMEOUT = 900
 # For models whose answers mean nothing.
 RANDOM = ["rollout.reward=random", "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
 
 
 def coordinator(*args, check=True, **options):
     command = [BIN / "coordinator", *map(str, args)]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE, check=False, **options)
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT, check=False, **options)
     assert not check or done.returncode == 0, done.stdout + done.stderr
     return done
 
@@ -77,13 +77,13 @@ class Run:
 
     def finish(self, status=0):
         try:
-            assert self.process.wait(PATIENCE) == status, self.logs()
+            assert self.process.wait(TIMEOUT) == status, self.logs()
         finally:
             self.process.kill()
         self.wait("all its processes to end", lambda: not self.processes(), seconds=20, running=False)
         return self
 
-    def wait(self, what, look, seconds=PATIENCE, running=True):
+    def wait(self, what, look, seconds=TIMEOUT, running=True):
         deadline = time.monotonic() + seconds
         while not (found := look()):
             if time.monotonic() > deadline or (running and self.process.poll() is not None):

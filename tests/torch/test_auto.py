@@ -14,7 +14,7 @@ import sys
 import pytest
 from runs import (
     BIN,
-    PATIENCE,
+    TIMEOUT,
     RANDOM,
     ROOT,
     Run,
@@ -107,7 +107,7 @@ def test_a_remote_worker_serves_a_voter_only_if_it_can_start_any_model(tmp_path,
         label += ["--voter", write_votes(tmp_path, 2), "--voter-weight=start=0", "--voter-weight=qwen=0"]
         settings = sets("teacher.samples=2", "teacher.scores=false", "rollout.max_new_tokens=2", "data.tiles=false")
         coordinator(*label, "--short-answers", "--workers=0", *settings, f"--set=cluster.listen={address}", "--to", tmp_path / "labels.csv")
-        assert worker.wait(PATIENCE) == 0
+        assert worker.wait(TIMEOUT) == 0
     finally:
         worker.kill()
     assert len(events(tmp_path, "start")) == (2 if has_auto else 1)
@@ -147,7 +147,7 @@ def test_vllm_parses_each_chosen_command(tmp_path, install_vllm, monkeypatch):
     assert {"--enable-lora", "--enable-sleep-mode", "--max-num-seqs", "--max-model-len", "auto"} <= flags
     environment = os.environ | {"VLLM_TARGET_DEVICE": "cpu"}
     parse = [os.environ["VLLM_PYTHON"], "-c", PARSE]
-    subprocess.run(parse, input=json.dumps(commands), text=True, env=environment, check=True, timeout=PATIENCE)
+    subprocess.run(parse, input=json.dumps(commands), text=True, env=environment, check=True, timeout=TIMEOUT)
 
 
 @needs_vllm

@@ -6,7 +6,7 @@ from urllib.request import urlopen
 
 import psutil
 import pytest
-from runs import BIN, PATIENCE, ROOT, TORCH, Run, coordinator, free_port, sets
+from runs import BIN, TIMEOUT, ROOT, TORCH, Run, coordinator, free_port, sets
 
 
 def node(tmp_path, *flags):
@@ -26,7 +26,7 @@ def test_ranks_get_their_own_gpus_and_end_together(tmp_path):
         assert {rank.environ()["QUORUM_LOCAL_RANK"] for rank in ranks} == {"0", "1"}
         (ranks[1].kill if victim == "rank" else idle.process.terminate)()
         idle.finish(status)
-    assert node(tmp_path, "--ranks-per-node=2", "--device=cuda:0").wait(PATIENCE) == 1
+    assert node(tmp_path, "--ranks-per-node=2", "--device=cuda:0").wait(TIMEOUT) == 1
     assert "would put all ranks on one GPU" in (tmp_path / "node.log").read_text()
 
 

@@ -48,7 +48,7 @@ impl Scene {
             relay_address: String::new(),
             rank: 0,
             world: 1,
-            patience: Duration::from_secs(30),
+            timeout: Duration::from_secs(30),
             reconnect_timeout: Duration::ZERO,
         };
         let session = Session::join(&join).await.unwrap();
@@ -81,7 +81,7 @@ impl Scene {
         let weights = worker.get(version).await.unwrap();
         let precision = self.cluster.precision();
         assert!(
-            weights.version == version && policy_to_le(&weights.slab, precision) == policy_to_le(params, precision)
+            weights.version == version && policy_to_le(&weights.params, precision) == policy_to_le(params, precision)
         );
         assert_eq!(weights.digest, policy_digest(params, precision));
         let start = Instant::now();

@@ -6,18 +6,18 @@ use anyhow::Context;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorum_cluster::member::{ClientError, Heartbeat, JoinOptions, LinkOptions, Session};
 use quorum_cluster::weights::PolicyVersion;
-use quorum_coordinator::launcher::Roster;
-use quorum_coordinator::ledger::{Ledger, recover};
-use quorum_coordinator::questions::inputs::{Model, RunInputs};
-use quorum_coordinator::run::{Handle, Parts, start};
-use quorum_coordinator::rundir::RunDir;
-use quorum_coordinator::service::{Server, Shared, bind, serve};
-use quorum_coordinator::weights::{Body, Published, WeightStore};
 use quorum_core::config::{self, Precision};
 use quorum_core::digest::{policy_to_le, sha256_hex};
 use quorum_data::{Dataset, OpenOptions};
+use quorum_labels::inputs::{Model, RunInputs};
 use quorum_proto::v1::Role;
 use quorum_rollout_worker::relay::{Relay, RelayOptions};
+use quorum_server::launcher::Roster;
+use quorum_server::run::{Handle, Parts, start};
+use quorum_server::service::{Server, Shared, bind, serve};
+use quorum_server::weights::{Body, Published, WeightStore};
+use quorum_store::ledger::{Ledger, recover};
+use quorum_store::rundir::RunDir;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl Cluster {
         let precision = config.train.precision;
         let weight_bytes = (elements * quorum_core::digest::weight_size(precision)) as u64;
         let toml = config::to_toml(&config)?;
-        let model = Model { slab_bytes: weight_bytes, ..Model::default() };
+        let model = Model { weights_bytes: weight_bytes, ..Model::default() };
         let inputs = Arc::new(RunInputs::new(config, toml, train, None, model));
         let run_dir = RunDir::create(&dir.join("run"))?;
         let (ledger, history) = Ledger::open(&run_dir.ledger())?;
@@ -67,7 +67,7 @@ impl Cluster {
         let sockets = bind(&inputs.config.cluster)?;
         let address = sockets.grpc.local_addr()?;
         let handle = start(Parts {
-            material: inputs.clone(),
+            inputs: inputs.clone(),
             ledger,
             dir: run_dir,
             weights: weights.clone(),
@@ -79,9 +79,9 @@ impl Cluster {
         });
         let shared = Shared {
             run: handle.clone(),
-            material: inputs.clone(),
+            inputs: inputs.clone(),
             reader: None,
-            payer: None,
+            reward_program: None,
             weights: weights.clone(),
             run_id,
             epoch,
@@ -125,7 +125,7 @@ impl Cluster {
         let session = join(link, id, relay_address).await?;
         relay.serve(&session)?;
         let heartbeat = Heartbeat::start(&session, Arc::default(), TIMEOUT);
-        let store = quorum_rollout_worker::weights::WeightStore::new(self.elements, relay.shelf.clone());
+        let store = quorum_rollout_worker::weights::WeightStore::new(self.elements, relay.cache.clone());
         let published = self.weights.clone();
         Ok(Client { id: id.to_owned(), session, store, published, relay: Some(relay), proxy, _heartbeat: heartbeat })
     }
@@ -151,7 +151,7 @@ pub async fn join(link: LinkOptions, id: &str, relay_address: String) -> Result<
         relay_address,
         rank: 0,
         world: 1,
-        patience: TIMEOUT,
+        timeout: TIMEOUT,
         reconnect_timeout: Duration::ZERO,
     })
     .await
@@ -175,7 +175,7 @@ impl Client {
     /// The same worker on a fabric, with CUDA device number `device`.
     #[cfg(all(test, feature = "nccl"))]
     pub fn on(mut self, fabric: &str, device: usize, elements: usize) -> Self {
-        let cache = self.relay.as_ref().map(|relay| relay.shelf.clone()).unwrap_or_default();
+        let cache = self.relay.as_ref().map(|relay| relay.cache.clone()).unwrap_or_default();
         let arrivals = quorum_rollout_worker::follow::follow(&self.session, fabric, device, elements, cache.clone());
         self.store = quorum_rollout_worker::weights::WeightStore::new(elements, cache).with(Some(arrivals));
         self

@@ -129,7 +129,7 @@ impl Blanks {
             answered.push((record.row, TeacherAnswer { ballots, ..TeacherAnswer::from_vote(vote(&[], &config.vote)) }));
         }
         let labelled = pooled_and_fused(&self.inputs, &config, &answered)?;
-        Ok(Review::new(&self.inputs, &config, &answered, &labelled.lessons, labelled.fusion.as_ref())?)
+        Ok(Review::new(&self.inputs, &config, &answered, &labelled.labels, labelled.fusion.as_ref())?)
     }
 }
 

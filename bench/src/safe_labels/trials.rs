@@ -28,7 +28,7 @@ impl Stored {
     }
 
     fn find_errors(&self, labelled: &Labelled) -> Vec<u64> {
-        let wrong = labelled.lessons.iter().filter(|(row, label)| !self.is_right(*row, label.answer()));
+        let wrong = labelled.labels.iter().filter(|(row, label)| !self.is_right(*row, label.answer()));
         wrong.map(|(row, _)| *row).collect()
     }
 
@@ -52,7 +52,7 @@ impl Stored {
     fn open_review(&self, draw: &Draw) -> anyhow::Result<(Labelled, Review)> {
         let labelled = pooled_and_fused(&self.inputs, &draw.config, &draw.answered)?;
         let fusion = labelled.fusion.as_ref();
-        let review = Review::new(&self.inputs, &draw.config, &draw.answered, &labelled.lessons, fusion)?;
+        let review = Review::new(&self.inputs, &draw.config, &draw.answered, &labelled.labels, fusion)?;
         Ok((labelled, review))
     }
 
@@ -137,7 +137,7 @@ pub fn carry_over(stored: &mut Stored, draw: &Draw, measures: &mut Measures) -> 
     let corrections = stored.label_rows(old_rows.iter().filter(|row| errors.contains(row)).take(LABELS))?;
     let before = stored.find_errors(&pooled_and_fused(&stored.inputs, &draw.config, &new)?).len() as f64;
 
-    for ((row, answer), (_, pooled)) in old.into_iter().zip(&labelled.lessons) {
+    for ((row, answer), (_, pooled)) in old.into_iter().zip(&labelled.labels) {
         let record = stored.inputs.training_record(row).context("the data lacks a row")?;
         let earlier = EarlierRow {
             item: record.content(),

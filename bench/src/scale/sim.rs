@@ -1,13 +1,11 @@
-//! A run in simulated time around the real state machine of the coordinator (`quorum_coordinator::state`): it grants,
+//! A run in simulated time around the real state machine of the coordinator (`quorum_scheduler`): it grants,
 //! admits, records and commits; only workers, learner, network and the time they take are made up.
 
 use super::cost::{CHUNK, Job, Machines};
 use super::lengths::{Draws, Lengths};
 use anyhow::{Context, ensure};
-use quorum_coordinator::state::{
-    Admission, CommitOutcome, Grant, Member, Phase, PublishOutcome, Recovered, RunState, Terms,
-};
 use quorum_proto::v1::Role;
+use quorum_scheduler::{Admission, CommitOutcome, Grant, Member, Phase, PublishOutcome, Recovered, RunState, Terms};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -85,7 +83,7 @@ pub fn run(job: &Job, machines: &Machines, lengths: Lengths, steps: u64, max_lag
         spelled: 0,
         questions: 0,
         eval_every: 0,
-        lessons: std::collections::BTreeMap::new(),
+        teacher_questions: std::collections::BTreeMap::new(),
         lease_seconds: never,
         heartbeat_seconds: never,
         join_seconds: never,

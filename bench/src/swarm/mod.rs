@@ -273,7 +273,7 @@ pub(crate) fn options(url: &str, role: Role, caller_id: String) -> JoinOptions {
         rank: 0,
         world: 1,
         relay_address: String::new(),
-        patience: Duration::from_secs(60),
+        timeout: Duration::from_secs(60),
         reconnect_timeout: Duration::ZERO,
     }
 }

@@ -2,7 +2,7 @@
 //! ledger.
 
 use anyhow::{Context, ensure};
-use quorum_coordinator::ledger::Ledger;
+use quorum_store::ledger::Ledger;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};

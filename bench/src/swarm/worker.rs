@@ -156,16 +156,13 @@ impl Worker {
 
     async fn call(&self, grants: &[v1::LeaseGrant]) -> Result<Vec<v1::SubmitReply>, ClientError> {
         let link = &self.session.link;
-        if let (1, [grant]) = (self.batch, grants) {
-            return Ok(vec![link.call("Submit", CALL, link.rollout().submit(self.submission(grant))).await?]);
-        }
         let request = v1::SubmitBatchRequest { submissions: grants.iter().map(|g| self.submission(g)).collect() };
         Ok(link.call("SubmitBatch", CALL, link.rollout().submit_batch(request)).await?.replies)
     }
 
     async fn deliver(&self, grants: &[v1::LeaseGrant]) {
         let began = Instant::now();
-        let Ok(replies) = self.session.retry("Submit", TIMEOUT, || self.call(grants)).await else {
+        let Ok(replies) = self.session.retry("SubmitBatch", TIMEOUT, || self.call(grants)).await else {
             return self.tally.error();
         };
         let (group_bytes, bytes) = *self.sizes.get_or_init(|| {

@@ -8,7 +8,6 @@ mod permits;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::listen::*;
 pub use connection::{Connection, Incoming, welcome};
 pub use files::raise_file_limit;
 pub use http::Caller;

@@ -47,11 +47,9 @@ pub enum ClientError {
     #[error("coordinator {url} sent an unusable answer to {call}: {reason}; run processes of one Quorum version")]
     Protocol { url: String, call: &'static str, reason: String },
     /// The secret is malformed, or does not go with the other flags.
-    #[doc(hidden)]
     #[error("{0}")]
     Secret(String),
     /// This process and the coordinator do not trust each other, or only one of them speaks TLS.
-    #[doc(hidden)]
     #[error("cannot connect to coordinator {url}: {cause}")]
     Handshake { url: String, cause: &'static str },
 }

@@ -35,13 +35,10 @@ pub struct Vitals {
     /// What cannot be written because a disk is full; empty otherwise.
     pub disk_full: Mutex<String>,
     /// Whether the process is fetching the model, or its inference server is starting.
-    #[doc(hidden)]
     pub starting: AtomicBool,
     /// Whether the last heartbeat went unanswered, or told of a lost rank in this learner's group.
-    #[doc(hidden)]
     pub has_outage: AtomicBool,
     /// The shortest time that a heartbeat has taken; `None` before the first reply.
-    #[doc(hidden)]
     pub round_trip: Mutex<Option<Duration>>,
 }
 

@@ -43,16 +43,13 @@ pub struct LinkOptions {
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     /// Replaces the token and the certificates.
-    #[doc(hidden)]
     pub secret: Option<Secret>,
     /// File with the secret, which overrides `secret`.
-    #[doc(hidden)]
     pub secret_file: Option<PathBuf>,
 }
 
 impl LinkOptions {
     /// Whether a secret is given. An empty variable counts as none.
-    #[doc(hidden)]
     pub fn has_secret(&self) -> bool {
         self.secret_file.is_some() || self.secret.as_ref().is_some_and(|secret| !secret.expose().is_empty())
     }
@@ -235,7 +232,6 @@ impl Link {
     }
 
     /// The token or secret that this link sends.
-    #[doc(hidden)]
     pub fn token(&self) -> Option<Token> {
         self.auth.0.clone()
     }

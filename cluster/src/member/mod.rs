@@ -18,13 +18,10 @@ pub use error::{ClientError, RUN_FAILED};
 pub use flags::{Credentials, MemberFlags, TRY_OFFLOAD, seconds};
 pub use heartbeat::{Cancellations, Heartbeat, Pulse, Vitals};
 pub use link::{Auth, Link, LinkOptions};
-#[doc(hidden)]
 pub use link::{CONNECTION_WINDOW, STREAM_WINDOW};
 pub use machine::{StopSignals, cores, shutdown_signal};
-#[doc(hidden)]
 pub use metrics_page::{LARGEST_PACKED_PAGE, unpack_metrics};
 pub use metrics_page::{PageOptions, start_metrics};
 pub use ready::{is_ready, set_ready};
-#[doc(hidden)]
 pub use session::MemberFailure;
 pub use session::{JoinOptions, Session};

@@ -40,7 +40,7 @@ pub struct JoinOptions {
     pub rank: u32,
     pub world: u32,
     /// How long to wait for an unreachable coordinator.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// How long the process will wait for the coordinator in an outage, which the run then waits for the process.
     pub reconnect_timeout: Duration,
 }
@@ -79,18 +79,18 @@ impl Session {
     /// Joins the run, waiting for the coordinator to come up.
     ///
     /// # Errors
-    /// `Unreachable` after `options.patience`, `Refused` immediately, `Protocol` if the reply's configuration is
+    /// `Unreachable` after `options.timeout`, `Refused` immediately, `Protocol` if the reply's configuration is
     /// unreadable or has another digest.
     pub async fn join(options: &JoinOptions) -> Result<Self, ClientError> {
         let fixed = if options.link.file().is_none() { Some(Link::new(&options.link)?) } else { None };
         let request = request(options);
         let url = fixed.as_ref().map_or(options.link.url.as_str(), Link::url).to_owned();
         let start = Instant::now();
-        let (link, reply) = retry(&url, "Join", &options.caller_id, options.patience, || {
+        let (link, reply) = retry(&url, "Join", &options.caller_id, options.timeout, || {
             let fixed = fixed.clone();
             let request = request.clone();
             // A coordinator that accepts the connection but never replies gets the same timeout as an absent one.
-            let deadline = SHORT.min(options.patience.saturating_sub(start.elapsed()));
+            let deadline = SHORT.min(options.timeout.saturating_sub(start.elapsed()));
             async move {
                 let link = fixed.map_or_else(|| options.link.found().and_then(|found| Link::new(&found)), Ok)?;
                 let reply = link.call("Join", deadline, link.cluster().join(request)).await?;
@@ -136,13 +136,11 @@ impl Session {
     }
 
     /// The coordinator's current epoch. It differs from the reply's once this session has outlasted a restart.
-    #[doc(hidden)]
     pub fn epoch(&self) -> u64 {
         self.continuity.epoch.load(Ordering::Relaxed)
     }
 
     /// Sets the weights with which this learner would carry on after an outage; `None` means that it would not.
-    #[doc(hidden)]
     pub fn hold(&self, weights: Option<v1::HeldWeights>) {
         let is_understood = self.reply.learner.as_ref().is_some_and(|start| start.may_carry_on);
         *self.continuity.held.lock().unwrap_or_else(PoisonError::into_inner) = weights.filter(|_| is_understood);
@@ -217,7 +215,6 @@ impl Session {
     }
 
     /// Leaves the run, and has the coordinator show the error.
-    #[doc(hidden)]
     pub async fn leave_after_failure(&self, failure: MemberFailure) {
         let MemberFailure { message, lacks_run_dir } = failure;
         self.send_leave(v1::LeaveRequest { caller: None, reason: message, failed: true, lacks_run_dir }).await;
@@ -355,7 +352,7 @@ mod tests {
             relay_address: String::new(),
             rank: 0,
             world: 1,
-            patience: Duration::from_millis(1500),
+            timeout: Duration::from_millis(1500),
             reconnect_timeout: Duration::ZERO,
         };
         let start = Instant::now();

@@ -76,7 +76,6 @@ pub fn cpu_model() -> Option<String> {
 }
 
 /// The most bytes that this process can allocate: its RAM, or less under `ulimit -v`.
-#[doc(hidden)]
 pub fn memory_ceiling() -> u64 {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the call only writes the struct that it is given.

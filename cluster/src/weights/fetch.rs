@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub struct PolicyVersion {
     pub version: u64,
     /// The trainable weights.
-    pub slab: Vec<f32>,
+    pub params: Vec<f32>,
     /// SHA-256 hex of their little-endian bytes in the precision they are published in.
     pub digest: String,
 }
@@ -74,7 +74,7 @@ pub async fn fetch_weights(
     }
 }
 
-/// Streams a full version into `sink` as published, without keeping it: the result's `slab` is empty.
+/// Streams a full version into `sink` as published, without keeping it: the result's `params` is empty.
 /// If the version was published as files and `take` accepts their directory, nothing is transferred.
 ///
 /// # Errors
@@ -92,7 +92,7 @@ pub async fn fetch_into(
     };
     let version = stream.version().unwrap_or_default();
     let digest = located.weights_digest;
-    Ok(Fetched { weights: PolicyVersion { version, slab: Vec::new(), digest }.into(), stream, delivery })
+    Ok(Fetched { weights: PolicyVersion { version, params: Vec::new(), digest }.into(), stream, delivery })
 }
 
 /// Fetches the `elements` weights at `version` of a teacher that has separate weights.
@@ -159,7 +159,7 @@ pub(super) struct Assembly {
     version: u64,
     elements: usize,
     precision: Precision,
-    slab: Vec<f32>,
+    params: Vec<f32>,
     /// Bytes of a weight that is not complete yet.
     rest: Vec<u8>,
     /// The bytes received so far, if the stream is a delta.
@@ -168,7 +168,7 @@ pub(super) struct Assembly {
 
 impl Assembly {
     pub(super) fn new(version: u64, elements: usize, precision: Precision) -> Self {
-        Self { version, elements, precision, slab: Vec::new(), rest: Vec::new(), delta: None }
+        Self { version, elements, precision, params: Vec::new(), rest: Vec::new(), delta: None }
     }
 
     fn bytes(&self) -> usize {
@@ -181,16 +181,16 @@ impl Assembly {
         base: Option<&PolicyVersion>,
     ) -> Result<PolicyVersion, ContentError> {
         if let Some(delta) = self.delta.take() {
-            let base = base.filter(|b| b.digest == located.base_digest && b.slab.len() == self.elements);
+            let base = base.filter(|b| b.digest == located.base_digest && b.params.len() == self.elements);
             let base = base.ok_or(ContentError::OtherBase)?;
             let precision = self.precision;
             let size = weight_size(self.precision);
             let old = |from: usize, len: usize| {
-                policy_to_le(base.slab.get(from / size..(from + len) / size).unwrap_or_default(), precision)
+                policy_to_le(base.params.get(from / size..(from + len) / size).unwrap_or_default(), precision)
             };
             let mut hash = ShardedSha256::new(&located.shard_bytes);
-            self.slab.reserve_exact(self.elements);
-            let params = &mut self.slab;
+            self.params.reserve_exact(self.elements);
+            let params = &mut self.params;
             delta::decode(&delta, self.elements * size, precision, old, |bytes| {
                 hash.update(bytes);
                 policy_from_le(bytes, precision, params);
@@ -201,22 +201,22 @@ impl Assembly {
                 return Err(ContentError::Digest { what: "the result", found, stated });
             }
         }
-        if self.slab.len() != self.elements || !self.rest.is_empty() {
-            return Err(ContentError::Incomplete { have: self.slab.len(), wanted: self.elements });
+        if self.params.len() != self.elements || !self.rest.is_empty() {
+            return Err(ContentError::Incomplete { have: self.params.len(), wanted: self.elements });
         }
-        Ok(PolicyVersion { version: self.version, slab: self.slab, digest: located.weights_digest.clone() })
+        Ok(PolicyVersion { version: self.version, params: self.params, digest: located.weights_digest.clone() })
     }
 }
 
 impl Sink for Assembly {
     fn begin(&mut self, stream: Stream, total: u64, _: &str) -> Result<(), ContentError> {
-        self.slab.clear();
+        self.params.clear();
         self.rest.clear();
         self.delta = None;
         let expected = self.bytes() as u64;
         match stream {
             Stream::Whole(version) | Stream::Teacher(version) if version == self.version && total == expected => {
-                self.slab.reserve_exact(self.elements);
+                self.params.reserve_exact(self.elements);
                 Ok(())
             }
             // A delta is offered only if it is smaller than the full weights.
@@ -246,11 +246,11 @@ impl Assembly {
             self.rest.extend_from_slice(head);
             part = tail;
             if self.rest.len() == size {
-                policy_from_le(&std::mem::take(&mut self.rest), self.precision, &mut self.slab);
+                policy_from_le(&std::mem::take(&mut self.rest), self.precision, &mut self.params);
             }
         }
         let (whole, rest) = part.split_at(part.len() - part.len() % size);
-        policy_from_le(whole, self.precision, &mut self.slab);
+        policy_from_le(whole, self.precision, &mut self.params);
         self.rest.extend_from_slice(rest);
     }
 }
@@ -277,7 +277,7 @@ mod tests {
                 bytes.chunks(size).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
             }
             let weights = assembly.finish(&located(Stream::Whole(3), 84, &params, &[]), None).unwrap();
-            assert_eq!((&weights.slab, weights.digest), (&params, params_digest(&params)));
+            assert_eq!((&weights.params, weights.digest), (&params, params_digest(&params)));
         }
     }
 
@@ -294,11 +294,11 @@ mod tests {
             let mut assembly = Assembly::new(3, old.len(), Precision::F32);
             assembly.begin(stream, bytes.len() as u64, "").unwrap();
             bytes.chunks(77).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
-            let base = PolicyVersion { version: 2, slab: base.to_vec(), digest: params_digest(base) };
+            let base = PolicyVersion { version: 2, params: base.to_vec(), digest: params_digest(base) };
             assembly.finish(located, Some(&base))
         };
         let right = located(stream, bytes.len(), &new, &old);
-        assert_eq!(apply(&old, &right).unwrap().slab, new);
+        assert_eq!(apply(&old, &right).unwrap().params, new);
         assert!(apply(&new, &right).unwrap_err().to_string().contains("other weights"));
         assert!(apply(&old, &located(stream, bytes.len(), &old, &old)).unwrap_err().to_string().contains("SHA-256"));
     }

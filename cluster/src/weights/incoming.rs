@@ -89,7 +89,7 @@ mod tests {
             };
             let fetched = take(&bytes).unwrap();
             assert_eq!((fetched.weights.version, fetched.delivery.source.as_str()), (4, "learner"));
-            assert_eq!(policy_to_le(&fetched.weights.slab, precision), bytes);
+            assert_eq!(policy_to_le(&fetched.weights.params, precision), bytes);
             let mut wrong = bytes.clone();
             wrong[500] ^= 1;
             assert!(take(&wrong).unwrap_err().to_string().contains("SHA-256"));

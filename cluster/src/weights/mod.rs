@@ -10,9 +10,7 @@ mod locate;
 mod shards;
 mod transfer;
 
-pub use crate::deprecated::weights::*;
 pub use blobs::fetch_blob;
-#[doc(hidden)]
 pub use blobs::{FetchedBlobs, fetch_blobs};
 pub use cache::ByteCache;
 pub use error::ContentError;

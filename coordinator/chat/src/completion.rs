@@ -89,7 +89,6 @@ pub(crate) fn read_completion(status: u16, body: &Value) -> Result<Completion, F
 ///
 /// # Errors
 /// The request failed, was refused or was cut off.
-#[doc(hidden)]
 pub fn read_stored_completion(status: u16, body: &Value) -> Result<String, String> {
     // A program may have asked for the fields as the arguments of a tool.
     let choice = &body["choices"][0];

@@ -29,7 +29,6 @@ pub enum PrepareError {
 }
 
 impl PrepareError {
-    #[doc(hidden)]
     pub fn data(key: &'static str, source: DataError) -> Self {
         Self::Data { key, source: Box::new(source) }
     }

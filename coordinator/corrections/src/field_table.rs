@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 pub struct FieldTable<'a> {
-    #[doc(hidden)]
     pub values: FieldValues,
     keys: Vec<RowKeys>,
     /// Its records are images, not cells.

@@ -25,19 +25,15 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-#[doc(hidden)]
 pub mod data;
-#[doc(hidden)]
 pub mod decisions;
 mod error;
 pub mod field_table;
-#[doc(hidden)]
 pub mod history;
 pub mod known;
 pub mod labels_file;
 mod labels_table;
 pub mod matching;
-#[doc(hidden)]
 pub mod model_hash;
 mod paths;
 pub mod stored_run;

@@ -11,7 +11,6 @@ pub use scores::read_scores;
 
 pub use crate::checked::Checked;
 use crate::checked::keep_response;
-pub use crate::deprecated::check::*;
 use crate::evaluate::Graded;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::objects;

@@ -243,7 +243,7 @@ mod tests {
         let inputs = RunInputs::new(config, String::new(), data, None, model);
         for (slot, name) in (0..).zip(names) {
             let text = format!("{frame}{name}.");
-            inputs.add_spelled(slot, Response { sample: 0, tokens: Vec::new(), text, paid: true, cut: false });
+            inputs.add_spelled(slot, Response { sample: 0, tokens: Vec::new(), text, is_rewarded: true, cut: false });
         }
         inputs.check_choices().unwrap()
     }

@@ -38,7 +38,6 @@ impl DriftAnchors {
 
 impl RunInputs {
     /// Judges the run's checks for drift so far.
-    #[doc(hidden)]
     pub fn assess_drift(&self, rollbacks: &Rollbacks, saved_steps: &[u64]) -> Option<Drift> {
         if self.sample_only.is_some() {
             return None;

@@ -6,7 +6,6 @@ use quorum_core::text::count;
 use serde::{Deserialize, Serialize};
 
 /// What `label` and the review say of a voter that cannot show a doubt.
-#[doc(hidden)]
 pub const LONE_VOTER: &str = "a lone voter without scores or samples has no doubt to show: even its wrong labels get a \
                               confidence of 1; add a second --voter to find them";
 

@@ -28,7 +28,7 @@ pub struct Model {
     /// Everything but the weights.
     pub side_files: BTreeMap<String, Vec<u8>>,
     /// Size of a published version (the trainable parameters) in bytes.
-    pub slab_bytes: u64,
+    pub weights_bytes: u64,
     /// The frozen weights, streamed from the model's files.
     pub frozen: Option<Frozen>,
     /// Needed by SFT alone.
@@ -36,7 +36,6 @@ pub struct Model {
     /// Used to validate responses. `None` if no responses are submitted.
     pub vocabulary: Option<Vocabulary>,
     /// The files of the weights and their index, for a learner that lacks them. Empty if the run has no learner.
-    #[doc(hidden)]
     pub weight_files: Vec<v1::SideFile>,
 }
 
@@ -47,7 +46,6 @@ pub struct Frozen {
     /// SHA-256 of their stream.
     pub digest: String,
     /// The stamp that their files had when they were hashed, if workers may read those files themselves.
-    #[doc(hidden)]
     pub stamp: Option<String>,
 }
 
@@ -62,10 +60,8 @@ pub struct RunInputs {
     /// address.
     pub within: Option<PathBuf>,
     /// Whether the model is a voter's, and not the start model of the command that asks it.
-    #[doc(hidden)]
     pub is_other_model: bool,
     /// Whether `data.max_pixels` was derived for this model, and not set.
-    #[doc(hidden)]
     pub has_derived_pixels: bool,
     train: Dataset,
     test: Option<Dataset>,
@@ -84,15 +80,12 @@ pub struct RunInputs {
     /// Rows of the runs that gave known labels, as far as the data lacks them.
     pub earlier_rows: Vec<EarlierRow>,
     /// The labels of `data.train_labels` by row, in a run that does not train on them.
-    #[doc(hidden)]
     pub audit_labels: HashMap<u64, String>,
     /// The training rows with all their columns, in a run with reward functions.
-    #[doc(hidden)]
     pub source_rows: HashMap<u64, SourceRow>,
     pub anchors: Anchors,
     /// Training-data indices of the anchors.
     anchor_indices: Vec<usize>,
-    #[doc(hidden)]
     pub drift: DriftAnchors,
     /// Grey images and drawn pages, which are added when a prompt first has them.
     later_blobs: Mutex<HashMap<String, ImageBytes>>,
@@ -167,7 +160,6 @@ impl RunInputs {
     }
 
     /// Whether the data or the model has a file with this hash.
-    #[doc(hidden)]
     pub fn has_blob(&self, hash: &str) -> bool {
         self.blobs.contains_key(hash)
     }
@@ -218,7 +210,6 @@ impl RunInputs {
     }
 
     /// Names, hashes and sizes of the files in the model's directory that hold its weights.
-    #[doc(hidden)]
     pub fn weight_files(&self) -> &[v1::SideFile] {
         &self.model.weight_files
     }
@@ -230,7 +221,7 @@ impl RunInputs {
 
     /// Size of a published version in bytes.
     pub fn weights_bytes(&self) -> u64 {
-        self.model.slab_bytes
+        self.model.weights_bytes
     }
 
     /// The tokens that a response may contain, if known.

@@ -26,15 +26,12 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-#[doc(hidden)]
 pub mod audit;
 pub mod ballot;
 pub mod check;
 mod checked;
 pub mod choices;
 pub mod comparison;
-mod deprecated;
-#[doc(hidden)]
 pub mod drift;
 pub mod evaluate;
 mod fields;
@@ -45,7 +42,6 @@ mod grading;
 pub mod inputs;
 pub mod interval;
 pub mod known;
-#[doc(hidden)]
 pub mod lists;
 mod objects;
 pub mod outcome;
@@ -60,7 +56,6 @@ pub mod replay;
 pub mod reply;
 pub mod reward;
 pub mod reward_code;
-#[doc(hidden)]
 pub mod reward_functions;
 pub mod reward_program;
 #[cfg(test)]
@@ -74,8 +69,5 @@ mod supervised;
 mod table;
 pub mod teacher;
 pub mod teacher_answer;
-#[doc(hidden)]
 pub mod views;
 pub mod vocabulary;
-
-pub use deprecated::{lesson, material, pay, payer};

@@ -17,7 +17,6 @@ pub const ONLY_FORMAT: &str = "as the two never both write it, this does not sho
 pub const KEEP_START_MODEL: &str = "keep the start model; docs/troubleshooting.md lists the usual causes";
 
 /// Whether so much more JSON is valid that the start model's objects do not show how well it reads.
-#[doc(hidden)]
 pub fn is_gain_in_format(valid_change: f64, both_write_any: bool) -> bool {
     valid_change >= 0.1 || (valid_change > 0.0 && !both_write_any)
 }
@@ -83,11 +82,9 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub other_questions: String,
     /// Whether no step had anything to train on. `finding` is then the cause.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nothing_learned: bool,
     /// Whether only the start model has been measured, in a run that will measure again.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_start_only: bool,
 }
@@ -171,7 +168,6 @@ impl Outcome {
 
     /// Leads with the reason why the run learned nothing, if there is one. A measured change takes precedence, since
     /// replay or an entropy bonus can move the weights too.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_no_signal(self, no_signal: Option<NoSignal>) -> Self {
         let has_changed = matches!(self.level, Level::Improved | Level::Worse);
@@ -197,7 +193,6 @@ impl Outcome {
     }
 
     /// The words that introduce the finding.
-    #[doc(hidden)]
     pub fn heading(&self) -> String {
         if self.nothing_learned {
             "nothing was learned".to_owned()

@@ -38,13 +38,13 @@ pub fn pooled(
     config: &RunConfig,
     answered: &[(u64, impl Borrow<TeacherAnswer>)],
 ) -> Result<Vec<(u64, TeacherAnswer)>, NoSuchTask> {
-    pooled_and_fused(inputs, config, answered).map(|pooled| pooled.lessons)
+    pooled_and_fused(inputs, config, answered).map(|pooled| pooled.labels)
 }
 
 /// The pool stage's output for one generation.
 pub struct Labelled {
     /// Each row's number and label, in row order.
-    pub lessons: Vec<(u64, TeacherAnswer)>,
+    pub labels: Vec<(u64, TeacherAnswer)>,
     /// In a run with voters.
     pub fusion: Option<Fusion>,
     /// In a run with known labels.
@@ -62,14 +62,14 @@ pub fn pooled_and_fused(
     config: &RunConfig,
     answered: &[(u64, impl Borrow<TeacherAnswer>)],
 ) -> Result<Labelled, NoSuchTask> {
-    let mut lessons = Vec::new();
+    let mut labels = Vec::new();
     let load = |_| Ok(answered.iter().map(|(row, answer)| (*row, answer.borrow())).collect());
     let store = |labelled| {
-        lessons = labelled;
+        labels = labelled;
         Ok(())
     };
     let labelled = label_in_parts::<&TeacherAnswer, NoSuchTask>(inputs, config, 1, load, store)?;
-    Ok(Labelled { lessons, ..labelled })
+    Ok(Labelled { labels, ..labelled })
 }
 
 /// As [`pooled_and_fused`], with only one part of the rows in memory at a time. `load` gives the answers of the part
@@ -78,7 +78,6 @@ pub fn pooled_and_fused(
 ///
 /// # Errors
 /// As for [`pooled`], or `load` or `store` fails.
-#[doc(hidden)]
 pub fn label_in_parts<A: Borrow<TeacherAnswer>, E: From<NoSuchTask>>(
     inputs: &RunInputs,
     config: &RunConfig,
@@ -108,11 +107,11 @@ pub fn label_in_parts<A: Borrow<TeacherAnswer>, E: From<NoSuchTask>>(
         if let Some(known) = &mut known {
             known.apply(&mut table, fusion.as_mut());
         }
-        let lessons = to_teacher_answers(&table)?;
+        let labels = to_teacher_answers(&table)?;
         if let Some(known) = &mut known {
-            known.count_unused(&lessons);
+            known.count_unused(&labels);
         }
-        store(lessons)?;
+        store(labels)?;
         match (&mut all_weights, fusion) {
             (Some(all), Some(fusion)) => all.append(fusion),
             (_, fusion) => all_weights = fusion,
@@ -122,7 +121,7 @@ pub fn label_in_parts<A: Borrow<TeacherAnswer>, E: From<NoSuchTask>>(
     let known = known.map(|known| known.finish(all_weights.as_mut()));
     let mut notes = changes.describe(all_weights.as_ref());
     notes.extend(conflicts);
-    Ok(Labelled { lessons: Vec::new(), fusion: all_weights, known, notes })
+    Ok(Labelled { labels: Vec::new(), fusion: all_weights, known, notes })
 }
 
 fn run_label_free_stages<'a>(

@@ -35,7 +35,6 @@ use std::path::Path;
 const LOG: &str = "reward-command.log";
 
 /// metrics.jsonl has the mean of each named part of a reward as `reward_by_part/NAME`.
-#[doc(hidden)]
 pub const REWARD_BY_PART: &str = "reward_by_part";
 
 /// Computes rewards with the user's program. Cheap to clone.
@@ -47,7 +46,6 @@ pub struct RewardProgram {
 }
 
 /// What the user's code made of a group, beside its rewards.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct RewardDetails {
     /// The mean of each named part of the reward.
@@ -88,7 +86,6 @@ impl RewardProgram {
     ///
     /// # Errors
     /// As for [`Self::rewards`].
-    #[doc(hidden)]
     pub async fn reward(&self, inputs: &RunInputs, group: &mut Group) -> Result<RewardDetails, String> {
         let config = &inputs.config;
         let question = inputs.prompt_record(group.prompt).map_or("", |record| &record.question);
@@ -122,7 +119,6 @@ impl RewardProgram {
 }
 
 /// A step's metrics from the [`RewardDetails`] that were recorded with its groups.
-#[doc(hidden)]
 pub fn measure_user_rewards(groups: &[GroupMsg], config: &RunConfig) -> Vec<(String, f64)> {
     if config.rollout.reward == RewardSource::Command {
         return vec![("rewards_lowered".to_owned(), groups.iter().map(|group| f64::from(group.rewards_lowered)).sum())];

@@ -129,7 +129,7 @@ impl Speller {
     /// Tokenisation failed.
     pub fn response(&self, name: &str, processor: &Processor) -> Result<Response, ModelError> {
         let text = self.text(name);
-        Ok(Response { sample: 0, tokens: self.tokenise(&text, processor)?, text, paid: true, cut: false })
+        Ok(Response { sample: 0, tokens: self.tokenise(&text, processor)?, text, is_rewarded: true, cut: false })
     }
 
     /// The candidates of these lists of synonyms.

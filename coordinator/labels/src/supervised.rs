@@ -47,7 +47,8 @@ impl RunInputs {
         let text = text.to_owned();
         let tokens = encode_with_stop(processor, &text).map_err(|e| missing(&e.to_string()))?;
         let answers = [self.config.vote.answer(&text)];
-        let completion = self.make_completion(task, Response { sample: 0, text, tokens, paid: true, cut: false });
+        let completion =
+            self.make_completion(task, Response { sample: 0, text, tokens, is_rewarded: true, cut: false });
         Ok(Group {
             step: task.step,
             slot: task.slot,
@@ -90,7 +91,7 @@ impl RunInputs {
         group.vote = teacher_answer.vote.clone();
         if let Some(response) = &teacher_answer.response {
             group.completions.push(self.make_completion(task, response.clone()));
-            if response.paid {
+            if response.is_rewarded {
                 group.rewards.push(1.0);
             }
         }

@@ -33,11 +33,9 @@ pub struct TeacherAnswer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<FinalLabel>,
     /// For a list: the share of the vote that each cell of the voters' list has.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item_shares: Option<ItemShares>,
     /// For a field's text: the label as the start model spells it, which is what that model is taught.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_spelling: Option<String>,
 }
@@ -73,7 +71,6 @@ pub struct Ballot {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_typed: bool,
     /// The voter's words, if they were read as absent although the image may have them.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denial: Option<String>,
 }
@@ -97,7 +94,8 @@ pub struct Response {
     /// Includes the stop token.
     pub tokens: Vec<u32>,
     /// Whether the policy trains on this response. If not, it is stored only for display.
-    pub paid: bool,
+    #[serde(rename = "paid")]
+    pub is_rewarded: bool,
     /// Whether the response was truncated at the length limit. Truncated responses are not trained on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut: bool,
@@ -160,19 +158,16 @@ impl TeacherAnswer {
     }
 
     /// [`Self::item_shares`], unless a person's list has replaced the voters'.
-    #[doc(hidden)]
     pub fn find_standing_shares(&self) -> Option<&ItemShares> {
         self.item_shares.as_ref().filter(|_| !self.is_by_person())
     }
 
     /// Whether its list has a cell that is null only because it has no label.
-    #[doc(hidden)]
     pub fn has_gap(&self) -> bool {
         self.find_standing_shares().is_some_and(|shares| shares.cells.iter().any(|item| item.contains(&0.0)))
     }
 
     /// Whether a student learns this cell's label.
-    #[doc(hidden)]
     pub fn is_taught_cell(&self) -> bool {
         self.is_trained_on() && !self.has_gap()
     }
@@ -267,7 +262,7 @@ impl TeacherAnswer {
 
     /// Whether the policy trains on this answer. In self-training, the response must also be complete.
     pub fn is_trained_on(&self) -> bool {
-        self.response.as_ref().map_or(self.vote.outcome.has_winner(), |response| response.paid)
+        self.response.as_ref().map_or(self.vote.outcome.has_winner(), |response| response.is_rewarded)
     }
 
     /// Pairs a vote with the response to train on: among the complete responses with the highest reward, the most
@@ -294,7 +289,7 @@ impl Response {
             sample: completion.sample,
             text: completion.text.clone(),
             tokens: completion.tokens.clone(),
-            paid: is_rewarded,
+            is_rewarded,
             cut: completion.finish == Finish::Length,
         }
     }
@@ -387,11 +382,11 @@ mod tests {
         assert_eq!(text(&turned).as_deref(), Some("c 1"));
         let cut = teacher_answer(&all[4..]).response.unwrap();
         assert!(cut.cut, "what was cut off is no example: {cut:?}");
-        assert!(!cut.paid, "what was cut off is no example: {cut:?}");
+        assert!(!cut.is_rewarded, "what was cut off is no example: {cut:?}");
         assert_eq!(text(&[]), None);
         let tie = teacher_answer(&all[..2]).response.unwrap();
-        assert!(!tie.paid, "a tie rewards nothing: {tie:?}");
-        assert!(teacher_answer(&all).response.unwrap().paid, "a tie rewards nothing: {tie:?}");
+        assert!(!tie.is_rewarded, "a tie rewards nothing: {tie:?}");
+        assert!(teacher_answer(&all).response.unwrap().is_rewarded, "a tie rewards nothing: {tie:?}");
     }
 
     #[test]
@@ -401,7 +396,7 @@ mod tests {
         let vote = vote(&["2", "2", "2", "1"].map(|a| Some(a.to_owned())), &VoteRule::default());
         let chosen = |rewards: &[f32], any| {
             let response = TeacherAnswer::with_response(vote.clone(), &all, rewards, any).response.unwrap();
-            (response.sample, response.paid)
+            (response.sample, response.is_rewarded)
         };
         assert_eq!(chosen(&[0.5, 0.5, 0.5, 1.0], false), (3, true));
         assert_eq!(chosen(&[0.0, 1.0, 0.0, 1.0], true), (1, true));
@@ -409,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_alone_is_read_as_a_lesson() {
+    fn a_vote_alone_is_read_as_a_teacher_answer() {
         let with = teacher_answer(&[
             completion("1", &[5, 1], -0.3, Finish::Stop),
             completion("1", &[5, 1], -0.3, Finish::Stop),

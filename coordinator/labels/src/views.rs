@@ -19,7 +19,6 @@ pub fn find_option_orders(record: &Record, data: &DataSection) -> Option<OptionO
 }
 
 impl RunInputs {
-    #[doc(hidden)]
     pub fn is_probe(&self) -> bool {
         self.sample_only == Some(SampleOnly::Probe)
     }
@@ -46,7 +45,6 @@ impl RunInputs {
     ///
     /// # Errors
     /// There is no such task.
-    #[doc(hidden)]
     pub fn list_samples(&self, task: Task) -> Result<Vec<(u32, u32)>, NoSuchTask> {
         let kind = task.purpose;
         let samples = kind.samples(&self.config);
@@ -69,7 +67,6 @@ impl RunInputs {
     }
 
     /// Translates the answer of each response into an answer to the question as it was written.
-    #[doc(hidden)]
     pub fn restore_answers(
         &self,
         kind: TaskKind,
@@ -123,7 +120,6 @@ impl RunInputs {
 
     /// The question as a response of a training group saw it, and the letter that its answer had there.
     /// `None` if the options were not rotated.
-    #[doc(hidden)]
     pub fn show_as_seen(&self, record: &Record, view: u32, answer: Option<&str>) -> Option<(String, Option<String>)> {
         let orders = self.find_orders(TaskKind::Train, record)?;
         // Rotating by the rest of a full turn undoes a rotation.
@@ -133,7 +129,6 @@ impl RunInputs {
     }
 
     /// Says how a response of a training group saw the options, if they were rotated.
-    #[doc(hidden)]
     pub fn describe_order(&self, row: u64, view: u32) -> Option<String> {
         let orders = self.find_orders(TaskKind::Train, self.prompt_record(row)?).filter(|_| view > 0)?;
         Some(format!("options in the order {}", orders.list_letters(view).join(", ")))

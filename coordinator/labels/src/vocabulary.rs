@@ -51,7 +51,6 @@ impl Vocabulary {
 
 impl RunInputs {
     /// Names the forbidden tokens that a worker's model often wanted to write. `None` if there are none.
-    #[doc(hidden)]
     pub fn describe_blocked_tokens(&self, tokens: &[u32]) -> Option<String> {
         let processor = self.processor().filter(|_| !tokens.is_empty())?;
         let name = |&token: &u32| match processor.decode(&[token], false) {

@@ -16,7 +16,6 @@ pub enum Column<'a, R> {
     /// A field of a schema.
     Typed(ColumnType, Box<dyn Fn(&R) -> Value + 'a>),
     /// An object or a list of a schema.
-    #[doc(hidden)]
     Nested(ColumnShape, Box<dyn Fn(&R) -> Value + 'a>),
 }
 

@@ -48,12 +48,10 @@ impl DocumentTable {
         (!places.is_empty()).then(|| format!("the items of the lists are in {}", places.join(", ")))
     }
 
-    #[doc(hidden)]
     pub fn is_workbook(&self) -> bool {
         self.file.format == Format::Xlsx
     }
 
-    #[doc(hidden)]
     pub fn make_aids(&self, data: &quorum_data::Dataset, choices: Vec<String>) -> SheetAids {
         if self.is_workbook() { SheetAids::new(&self.file.output.path, data, choices) } else { SheetAids::default() }
     }
@@ -66,7 +64,6 @@ impl DocumentTable {
         Ok(aids.shortened.unwrap_or_default().get())
     }
 
-    #[doc(hidden)]
     pub fn write_with_aids<R>(
         &self,
         rows: &[R],

@@ -7,14 +7,11 @@
 
 pub mod class_folders;
 mod column;
-mod deprecated;
-#[doc(hidden)]
 pub mod documents;
 mod inputs;
 mod kind;
 pub mod label_studio;
 pub mod print;
-#[doc(hidden)]
 pub mod sheet_aids;
 pub mod table;
 #[cfg(test)]

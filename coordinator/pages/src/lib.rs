@@ -38,18 +38,13 @@ mod pdf;
 mod tiff;
 mod words;
 
-#[doc(hidden)]
 pub use child::render_if_asked;
 pub use parent::read_look;
-#[doc(hidden)]
 pub use parent::read_words;
-#[doc(hidden)]
 pub use pdf::{LONGEST, NARROWEST, USUAL_DPI, WIDEST};
-#[doc(hidden)]
 pub use words::{Word, locate_value};
 
 /// Lets this process read documents. Its `main` must begin with [`render_if_asked`].
-#[doc(hidden)]
 pub fn install() {
     quorum_data::pages::install_renderer(parent::render);
     quorum_data::pages::install_inspector(parent::inspect);

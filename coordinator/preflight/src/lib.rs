@@ -3,6 +3,5 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod deprecated;
 pub mod plan;
 pub mod prepare;

@@ -14,7 +14,6 @@ impl RunState {
     ///
     /// # Errors
     /// [`Refusal::Rejoin`] with the reason why it must join afresh.
-    #[doc(hidden)]
     pub fn carry_on(&mut self, now: Seconds, id: &str, member: Member, held: &HeldWeights) -> Result<(), Refusal> {
         if let Some(reason) = self.find_obstacle_to_carrying_on(id, &member, held) {
             return Err(Refusal::Rejoin(format!("`{id}` cannot carry on, because {reason}: join again")));
@@ -37,7 +36,6 @@ impl RunState {
     }
 
     /// Whether the learner began in an earlier epoch, whose unrecorded checkpoints this coordinator has removed.
-    #[doc(hidden)]
     pub fn has_inherited_learner(&self) -> bool {
         self.group.is_inherited
     }

@@ -73,7 +73,7 @@ fn it_tells_who_is_there_and_what_they_hold() {
         join(&mut state, 1.0, &n.to_string());
     }
     assert_eq!((state.members.share_of_peers(1000), start_run(terms(), &[]).members.share_of_peers(1000)), (500, 1000));
-    let with_teacher = Terms { lessons: [(0, 1), (2, 3), (3, 5), (4, 7)].into(), questions: 0, ..terms() };
+    let with_teacher = Terms { teacher_questions: [(0, 1), (2, 3), (3, 5), (4, 7)].into(), questions: 0, ..terms() };
     assert_eq!((with_teacher.questions_for_teachers(2), with_teacher.evaluates(0)), (12, false));
 }
 
@@ -225,7 +225,7 @@ fn versions_are_kept_while_they_are_sampled_from_and_refused_out_of_turn() {
 
 #[test]
 fn those_who_spoilt_a_slot_are_barred_once_the_others_have_failed_at_it() {
-    let mut state = start_run(Terms { lessons: [(0, 1)].into(), ..terms() }, &["a", "b"]);
+    let mut state = start_run(Terms { teacher_questions: [(0, 1)].into(), ..terms() }, &["a", "b"]);
     let grant = grant_one(&mut state, 0.0, "b");
     state.fail(0.0, "b", grant.lease, grant.fence, "no image").unwrap();
     let outcomes = [(); 3].map(|()| send_invalid_group(&mut state, 5.0, "a"));

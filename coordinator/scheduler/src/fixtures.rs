@@ -20,7 +20,7 @@ pub(super) fn terms() -> Terms {
         spelled: 0,
         questions: 2,
         eval_every: 2,
-        lessons: BTreeMap::new(),
+        teacher_questions: BTreeMap::new(),
         lease_seconds: 10.0,
         heartbeat_seconds: 1.0,
         join_seconds: 60.0,

@@ -14,7 +14,6 @@ mod answers;
 mod board;
 mod carry_on;
 pub mod complaints;
-mod deprecated;
 mod grants;
 mod group;
 mod hedging;
@@ -55,11 +54,9 @@ mod verdicts;
 mod world;
 
 pub use answers::Failure;
-pub use deprecated::*;
 pub use grants::TopUp;
 pub use learner::{CommitOutcome, PublishOutcome};
 pub use lease::{Admission, Grant, OVERTAKEN, Unusable};
-#[doc(hidden)]
 pub use lost::LostMember;
 pub use meeting::{Formation, Meeting};
 pub use members::{Beat, Member, Refusal};

@@ -36,7 +36,6 @@ pub(super) struct Absence {
 }
 
 impl RunState {
-    #[doc(hidden)]
     pub fn lost_members(&self) -> impl Iterator<Item = (&String, &LostMember)> {
         self.lost.iter()
     }

@@ -45,7 +45,6 @@ pub struct Member {
     /// Unlike `last_seen`, this is not renewed by a long poll whose caller has gone.
     pub last_heartbeat: Seconds,
     /// Its metrics page as its heartbeats carry it.
-    #[doc(hidden)]
     pub metrics_page: Bytes,
 }
 
@@ -82,7 +81,6 @@ impl Member {
     }
 
     /// Names this member for messages, with its machine if that is known.
-    #[doc(hidden)]
     pub fn describe(&self, id: &str) -> String {
         if self.host.is_empty() { format!("`{id}`") } else { format!("`{id}` on {}", self.host) }
     }

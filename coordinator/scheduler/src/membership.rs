@@ -97,7 +97,6 @@ impl RunState {
     }
 
     /// Records whether a member is still starting. That has deadlines of its own, so the run's clock stops meanwhile.
-    #[doc(hidden)]
     pub fn record_starting(&mut self, now: Seconds, id: &str, is_starting: bool) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.starting = is_starting;
@@ -113,7 +112,6 @@ impl RunState {
     }
 
     /// Keeps the metrics page that a member has sent.
-    #[doc(hidden)]
     pub fn record_metrics_page(&mut self, id: &str, packed: Bytes) {
         if let Some(member) = self.members.get_mut(id) {
             member.metrics_page = packed;

@@ -20,10 +20,8 @@ pub struct Terms {
     /// Number of prompts at the start of each step that are also sampled without their images.
     pub blind: u32,
     pub anchors: Anchors,
-    #[doc(hidden)]
     pub drift: DriftSchedule,
     /// The rows of each check for drift. The run's state sets it once the start model has voted.
-    #[doc(hidden)]
     pub clear_anchors: u32,
     /// Number of questions that the start model answers freely before any choices are scored.
     pub spelled: u32,
@@ -32,7 +30,7 @@ pub struct Terms {
     /// Evaluate also every this many steps; 0 = never.
     pub eval_every: u64,
     /// Number of questions that the teacher answers, by teacher version.
-    pub lessons: BTreeMap<u64, u32>,
+    pub teacher_questions: BTreeMap<u64, u32>,
     pub lease_seconds: f64,
     pub heartbeat_seconds: f64,
     pub join_seconds: f64,
@@ -53,7 +51,7 @@ impl Terms {
 
     /// Total number of questions for teacher versions after `committed`.
     pub fn questions_for_teachers(&self, committed: u64) -> u64 {
-        self.lessons.range(committed + 1..).map(|(_, questions)| u64::from(*questions)).sum()
+        self.teacher_questions.range(committed + 1..).map(|(_, questions)| u64::from(*questions)).sum()
     }
 
     /// Returns the next phase, given `committed` finished steps and the finished per-version phases in `answered`.
@@ -67,7 +65,7 @@ impl Terms {
             evaluate
         } else if self.drift.checks(committed) && !answered.contains(&check) {
             check
-        } else if self.lessons.contains_key(&committed) && !answered.contains(&teach) {
+        } else if self.teacher_questions.contains_key(&committed) && !answered.contains(&teach) {
             teach
         } else if committed < self.steps {
             Phase::Sample { step: committed }
@@ -98,7 +96,7 @@ impl Terms {
         }
 
         let end = (open_step + self.max_lag + 1).min(self.steps);
-        let steps = (first_ahead..end).take_while(|step| !self.lessons.contains_key(step));
+        let steps = (first_ahead..end).take_while(|step| !self.teacher_questions.contains_key(step));
         steps.flat_map(|step| self.tasks(Phase::Sample { step })).collect()
     }
 
@@ -116,7 +114,7 @@ impl Terms {
                 kinds.flat_map(|kind| enumerate_tasks(kind, version, self.questions)).collect()
             }
             Phase::Teach { version } => {
-                let questions = self.lessons.get(&version).copied().unwrap_or(0);
+                let questions = self.teacher_questions.get(&version).copied().unwrap_or(0);
                 enumerate_tasks(TaskKind::Teach, version, questions).collect()
             }
             Phase::CheckDrift { version: 0 } => enumerate_tasks(TaskKind::AnchorVote, 0, self.drift.rows).collect(),
@@ -223,6 +221,5 @@ pub struct Recovered {
     /// Fencing epoch of this coordinator.
     pub epoch: u64,
     /// As [`Terms::clear_anchors`].
-    #[doc(hidden)]
     pub clear_anchors: u32,
 }

@@ -111,7 +111,6 @@ impl RunState {
     }
 
     /// Sets the rows of each check for drift, before the first step is committed.
-    #[doc(hidden)]
     pub fn set_clear_anchors(&mut self, count: u32) {
         self.terms.clear_anchors = count;
     }

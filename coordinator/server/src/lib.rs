@@ -4,9 +4,7 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-#[doc(hidden)]
 pub mod authority;
-mod deprecated;
 pub mod launcher;
 pub mod run;
 pub mod service;

@@ -221,7 +221,6 @@ pub enum Command {
 }
 
 /// Reads the repeatable flags again. If one is given before and after a sub-command, clap keeps only the later values.
-#[doc(hidden)]
 pub fn collect_repeated_flags(cli: &mut Cli) {
     let line = help::read_command_line();
     let words = || line.iter().map(|word| word.to_string_lossy().into_owned());

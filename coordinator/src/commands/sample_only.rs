@@ -41,10 +41,10 @@ pub(super) fn run(
 
     block_on(async {
         let mut prepared = prepare_as(Some(kind), &request, config).await?;
-        let inputs = Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?;
+        let inputs = Arc::get_mut(&mut prepared.inputs).context("the run is in use before it began")?;
         inputs.within = within;
         inputs.is_other_model = is_other_model;
-        let inputs = prepared.material.clone();
+        let inputs = prepared.inputs.clone();
         let dir = prepared.dir.clone();
         let tasks_per_question = kind.task_kinds().len().max(1);
         let answered = prepared.recovery.recovered.done.len() / tasks_per_question;
@@ -63,7 +63,7 @@ pub(super) fn run(
 }
 
 async fn drive(options: &RunOptions, prepared: Prepared) -> anyhow::Result<()> {
-    let inputs = prepared.material.clone();
+    let inputs = prepared.inputs.clone();
     let dir = prepared.dir.clone();
     let mut stop = StopSignals::watch()?;
     // JSON progress would go to stdout, which is for the command's result.

@@ -27,7 +27,7 @@ const WORK: &str = "replay";
 
 /// Whether the start model has still to answer.
 pub(crate) fn is_unanswered(prepared: &Prepared) -> bool {
-    prepared.material.config.replay_rows() > 0 && !prepared.history.meta.contains_key(REPLAY)
+    prepared.inputs.config.replay_rows() > 0 && !prepared.history.meta.contains_key(REPLAY)
 }
 
 /// Collects and commits the responses, then reopens the run.
@@ -37,8 +37,8 @@ pub(crate) async fn collect(
     options: &RunOptions,
 ) -> anyhow::Result<Prepared> {
     let began = Instant::now();
-    let config = prepared.material.config.clone();
-    let questions = sources.choose(&config, prepared.material.train().input_rows().records())?;
+    let config = prepared.inputs.config.clone();
+    let questions = sources.choose(&config, prepared.inputs.train().input_rows().records())?;
     let run_dir = std::path::absolute(prepared.dir.path())?;
     let work = run_dir.join(WORK);
     let subruns = Subruns::with_workers(options, options.workers);
@@ -94,7 +94,7 @@ fn ask_start_model(
 pub(crate) fn attach(prepared: &mut Prepared, sources: &ReplaySources) -> anyhow::Result<()> {
     let Some(stored) = prepared.history.meta.get(REPLAY) else { return Ok(()) };
     let replay = serde_json::from_str(stored).context("cannot read the replayed rows in the ledger")?;
-    let inputs = Arc::get_mut(&mut prepared.material).context("the run is in use before it began")?;
+    let inputs = Arc::get_mut(&mut prepared.inputs).context("the run is in use before it began")?;
     inputs.attach_replay(replay, sources.records()).map_err(|source| {
         let name = inputs.config.replay.sources.get(source).map_or("", String::as_str);
         anyhow!("replay.sources: `{name}` lacks images that this run replays; put them back to resume it")

@@ -46,7 +46,7 @@ pub(crate) struct LabelTable<'a> {
 impl<'a> LabelTable<'a> {
     /// With a schema, the table has runner-ups only if it `wants_runner_ups`.
     pub fn new(inputs: &'a RunInputs, labelled: &Labelled, wants_runner_ups: bool) -> anyhow::Result<Self> {
-        let answers: HashMap<_, _> = labelled.lessons.iter().map(|(row, answer)| (*row, answer)).collect();
+        let answers: HashMap<_, _> = labelled.labels.iter().map(|(row, answer)| (*row, answer)).collect();
         let records = inputs.train().records();
         let find = |index: usize| Ok(answers.get(&records[index].row).copied().cloned());
         Self::from_answers(inputs, labelled.fusion.as_ref(), wants_runner_ups, find)

@@ -50,7 +50,7 @@ pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow
 pub(crate) fn relabel_and_warn(opened: &mut Reopened, labels: &[KnownLabel]) -> anyhow::Result<Labelled> {
     let labelled = opened.relabel(labels)?;
     warn_of_older_rules(&opened.run.config, &labelled);
-    for (row, answer) in &labelled.lessons {
+    for (row, answer) in &labelled.labels {
         let conflict = answer.known.as_ref().and_then(|known| known.conflict.as_ref());
         if let Some((record, conflict)) = opened.inputs.training_record(*row).zip(conflict) {
             notify(&warn_of_conflict(record, conflict));

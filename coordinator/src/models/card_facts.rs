@@ -45,7 +45,7 @@ pub(super) fn collect_facts(
         data_test: meta("data_test"),
         train_rows: meta("train_rows"),
         test_rows: meta("test_rows"),
-        set_aside: meta("set_aside").parse().unwrap_or_else(|_| count_listed_skips(run)),
+        skipped: meta("set_aside").parse().unwrap_or_else(|_| count_listed_skips(run)),
         before: metrics(0),
         after: metrics(row.steps),
         gain,

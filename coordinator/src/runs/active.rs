@@ -56,14 +56,14 @@ pub(crate) fn start_run(
     let metrics_page = install_metrics()?;
     let grpc = sockets.grpc.local_addr()?;
     let http = sockets.http.local_addr()?;
-    let takes_learner = options.workers == 0 && prepared.material.sample_only.is_none();
+    let takes_learner = options.workers == 0 && prepared.inputs.sample_only.is_none();
     let run_dir = Some(prepared.dir.path()).filter(|_| takes_learner);
     let secrets_id = choose_secrets_id(&prepared.run_id);
-    let join_lines = JoinLines::write(&prepared.material.config, &secrets_id, grpc, http, run_dir, options)?;
+    let join_lines = JoinLines::write(&prepared.inputs.config, &secrets_id, grpc, http, run_dir, options)?;
     show_start(&progress, &prepared, grpc, http, join_lines.as_ref());
     spawn_progress_ticker(&progress);
 
-    let Prepared { material: inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
+    let Prepared { inputs, ledger, dir, recovery, run_id, epoch, .. } = prepared;
     let weights = WeightStore::new(inputs.config.rollout.max_lag);
     // Locate the child executables first, so that a missing one fails before the run starts.
     let launches = plan_launches(options, &inputs, grpc, &secrets_id)?;
@@ -77,7 +77,7 @@ pub(crate) fn start_run(
 
     let children = Roster::default();
     let parts = Parts {
-        material: inputs.clone(),
+        inputs: inputs.clone(),
         ledger: ledger.clone(),
         dir: dir.clone(),
         weights: weights.clone(),
@@ -96,8 +96,7 @@ pub(crate) fn start_run(
     let logs = dir.logs();
     let reader = Reader::from_config(config, &logs);
     let reward_program = RewardProgram::from_config(config, &logs);
-    let shared =
-        Shared { run: handle.clone(), material: inputs.clone(), reader, payer: reward_program, weights, run_id, epoch };
+    let shared = Shared { run: handle.clone(), inputs: inputs.clone(), reader, reward_program, weights, run_id, epoch };
     let server = serve_with_secrets(sockets, &inputs.config.cluster, &shared, metrics_page, Some(&secrets_id))?;
     let launcher = if launches.is_empty() {
         None
@@ -164,7 +163,7 @@ fn show_start(
     http: SocketAddr,
     join_lines: Option<&JoinLines>,
 ) {
-    let Prepared { material: inputs, dir, recovery, notes, .. } = prepared;
+    let Prepared { inputs, dir, recovery, notes, .. } = prepared;
     let (train_skipped, questions_skipped) = inputs.skipped_counts();
     let dashboard = PublicAddress::for_dashboard(&inputs.config.cluster, http);
     let opening = Start {
@@ -177,9 +176,9 @@ fn show_start(
         join_file: join_lines.map(|lines| lines.file.as_path()),
         steps: (recovery.recovered.committed, inputs.config.run.steps),
         train: inputs.train_len() as u64,
-        train_aside: train_skipped,
+        train_skipped,
         questions: u64::from(inputs.questions()),
-        questions_aside: questions_skipped,
+        questions_skipped,
         notes,
     };
     match inputs.sample_only {

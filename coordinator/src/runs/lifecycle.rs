@@ -24,7 +24,7 @@ pub(crate) fn find_run_to_continue(request: &RunRequest) -> anyhow::Result<Optio
 
 /// Whether nothing is left to do.
 pub(crate) fn is_complete(prepared: &Prepared) -> bool {
-    let state = quorum_server::run::state_of(&prepared.material, prepared.recovery.recovered.clone());
+    let state = quorum_server::run::state_of(&prepared.inputs, prepared.recovery.recovered.clone());
     state.phase() == quorum_scheduler::Phase::Complete
 }
 

@@ -137,8 +137,8 @@ fn write_data(out: &mut String, config: &RunConfig, facts: &Facts) {
             or_unknown(&facts.data_test)
         );
     }
-    if facts.set_aside > 0 {
-        let _ = writeln!(out, "\nSkipped as unreadable or too long: {}.", count(facts.set_aside, "further row"));
+    if facts.skipped > 0 {
+        let _ = writeln!(out, "\nSkipped as unreadable or too long: {}.", count(facts.skipped, "further row"));
     }
     let _ = writeln!(out);
 }

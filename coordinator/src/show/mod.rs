@@ -14,7 +14,6 @@ mod report;
 pub(crate) mod stages;
 mod table;
 
-pub use crate::deprecated::show::*;
 pub(crate) use line::terminal_width;
 pub(crate) use live::{render_screen, render_status_line, status_fingerprint};
 pub use print::{flush, print};

@@ -47,9 +47,9 @@ pub struct Start<'a> {
     /// Committed and total steps.
     pub steps: (u64, u64),
     pub train: u64,
-    pub train_aside: u64,
+    pub train_skipped: u64,
     pub questions: u64,
-    pub questions_aside: u64,
+    pub questions_skipped: u64,
     /// Notes on the given and derived settings, one line each.
     pub notes: &'a [String],
 }
@@ -65,10 +65,10 @@ impl Start<'_> {
             0 => count(rows, noun),
             _ => format!("{} ({skipped} skipped)", count(rows, noun)),
         };
-        let training = describe(self.train, "training row", self.train_aside);
+        let training = describe(self.train, "training row", self.train_skipped);
         let held_out = match self.questions {
             0 => "no held-out rows".to_owned(),
-            rows => describe(rows, "held-out row", self.questions_aside),
+            rows => describe(rows, "held-out row", self.questions_skipped),
         };
         format!("{training} · {held_out}")
     }
@@ -80,9 +80,9 @@ impl Start<'_> {
             "grpc": self.grpc,
             "http": self.http,
             "training_questions": self.train,
-            "training_set_aside": self.train_aside,
+            "training_set_aside": self.train_skipped,
             "held_out_questions": self.questions,
-            "held_out_set_aside": self.questions_aside,
+            "held_out_set_aside": self.questions_skipped,
             "notes": self.notes,
             "url": self.url,
             "dashboard_url": self.format_dashboard_url(),
@@ -188,7 +188,7 @@ impl Progress {
             state.tasks_per_question += start.train.div_ceil(rows.max(1)) as usize;
         }
         let questions = count(rows, noun);
-        match start.train_aside + start.questions_aside {
+        match start.train_skipped + start.questions_skipped {
             0 if state.is_voter => {}
             0 => self.print(&format!("answering {questions} …")),
             skipped => self.print(&format!("answering {questions} ({skipped} more skipped) …")),

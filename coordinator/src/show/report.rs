@@ -66,8 +66,8 @@ pub struct Report {
     pub epochs: u64,
     pub quarantined: u64,
     /// Rows skipped when loading the data or during the run.
-    #[serde(default)]
-    pub set_aside: SkippedReport,
+    #[serde(default, rename = "set_aside")]
+    pub skipped: SkippedReport,
     /// Groups accepted from each worker, over all resumes.
     pub workers: BTreeMap<String, u64>,
     /// Groups that were learned from; absent in supervised runs.
@@ -154,7 +154,7 @@ pub fn report(
         checkpoint: recovery.checkpoints.first().map(|c| format!("checkpoints/{}", c.name)).unwrap_or_default(),
         epochs: history.epoch,
         quarantined: recovery.quarantined,
-        set_aside: skipped,
+        skipped,
         workers: history.workers.clone(),
         groups_used: read_step_metric(history, "groups_used").reduce(|a, b| a + b),
         mismatch_nats_max: read_step_metric(history, "mismatch_nats").reduce(f64::max),

@@ -156,7 +156,7 @@ fn write_paths(out: &mut String, report: &Report) {
 
 /// Writes the counts of skipped rows and lists the first few.
 fn write_skipped(out: &mut String, report: &Report) {
-    let skipped = &report.set_aside;
+    let skipped = &report.skipped;
     if skipped.count() == 0 {
         return;
     }
@@ -220,7 +220,7 @@ mod tests {
             checkpoint: "checkpoints/step-000003".into(),
             epochs: 1,
             quarantined: 0,
-            set_aside: quorum_store::record::skipped::SkippedReport {
+            skipped: quorum_store::record::skipped::SkippedReport {
                 train: 7,
                 test: 0,
                 running: 1,

@@ -49,6 +49,6 @@ pub(crate) fn read_cells(
     for record in records {
         answered.push((record.row, TeacherAnswer { ballots: vec![find_ballot(&ballots, record)], ..blank.clone() }));
     }
-    let labels = pooled_and_fused(&inputs, &inputs.config, &answered)?.lessons;
+    let labels = pooled_and_fused(&inputs, &inputs.config, &answered)?.labels;
     Ok(labels.iter().filter_map(|(cell, label)| Some((*cell, label.answer()?.to_owned()))).collect())
 }

@@ -30,7 +30,7 @@ pub(crate) fn find_interrupted(request: &RunRequest) -> Option<PathBuf> {
 
 /// The questions that the voters have still to answer.
 pub(crate) fn list_unanswered(prepared: &Prepared) -> Vec<Task> {
-    let inputs = &prepared.material;
+    let inputs = &prepared.inputs;
     if !inputs.config.teacher.has_voters() {
         return Vec::new();
     }
@@ -45,7 +45,7 @@ pub(crate) async fn collect_ballots(
     voters: Option<Voters>,
     options: &RunOptions,
 ) -> anyhow::Result<Prepared> {
-    let inputs = prepared.material.clone();
+    let inputs = prepared.inputs.clone();
     let tasks = list_unanswered(&prepared);
     let parent_dir = std::path::absolute(prepared.dir.path())?;
     let began = Instant::now();

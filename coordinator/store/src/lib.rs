@@ -3,7 +3,6 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod deprecated;
 pub mod findings;
 pub mod ledger;
 pub mod mirror;

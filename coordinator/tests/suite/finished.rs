@@ -3,11 +3,11 @@
 use crate::executable;
 
 use executable::{coordinator, copy_model, repository};
-use quorum_coordinator::ledger::{Ledger, Write};
-use quorum_coordinator::prepare::{Prepared, RunRequest, configuration, prepare};
-use quorum_coordinator::rundir::RunDir;
 use quorum_data::Record;
 use quorum_model::Checkpoint;
+use quorum_preflight::prepare::{Prepared, RunRequest, configuration, prepare};
+use quorum_store::ledger::{Ledger, Write};
+use quorum_store::rundir::RunDir;
 use std::path::{Path, PathBuf};
 
 /// Prepares a run of the bundled model in `dir` with these settings.
@@ -32,15 +32,15 @@ fn skipped_rows(dir: &Path) -> Vec<serde_json::Value> {
 }
 
 #[test]
-fn prompts_that_are_too_long_are_set_aside_before_the_run() {
+fn prompts_that_are_too_long_are_skipped_before_the_run() {
     let tmp = tempfile::tempdir().unwrap();
     let p = prepared(tmp.path(), &["rollout.max_prompt_tokens=22".into()]);
     let lines = skipped_rows(tmp.path());
     let train: Vec<_> = lines.iter().filter(|l| l["set"] == "train").collect();
     assert!(!train.is_empty());
-    assert!(p.material.train_len() > 0);
-    let all = p.material.train_len() + train.len();
-    assert_eq!(all, p.material.questions() as usize + lines.len() - train.len(), "both sets are the same file here");
+    assert!(p.inputs.train_len() > 0);
+    let all = p.inputs.train_len() + train.len();
+    assert_eq!(all, p.inputs.questions() as usize + lines.len() - train.len(), "both sets are the same file here");
     assert!(
         train.iter().all(|l| l["reason"].as_str().unwrap().contains("rollout.max_prompt_tokens = 22")),
         "{lines:?}"
@@ -49,7 +49,7 @@ fn prompts_that_are_too_long_are_set_aside_before_the_run() {
 }
 
 #[test]
-fn supervised_records_beyond_the_models_positions_are_set_aside() {
+fn supervised_records_beyond_the_models_positions_are_skipped() {
     let tmp = tempfile::tempdir().unwrap();
     let data = tmp.path().join("train.jsonl");
     let record = |response: &str| {
@@ -61,16 +61,16 @@ fn supervised_records_beyond_the_models_positions_are_set_aside() {
     std::fs::write(&data, lines.join("\n")).unwrap();
     let sets = [format!("data.train={}", data.display()), "objective.kind=sft".into(), "eval.enabled=false".into()];
     let p = prepared(tmp.path(), &sets);
-    assert_eq!(p.material.train_len(), 2);
+    assert_eq!(p.inputs.train_len(), 2);
     let lines = skipped_rows(tmp.path());
     assert_eq!((lines.len(), lines[0]["row"].as_u64()), (1, Some(1)));
     let reason = lines[0]["reason"].as_str().unwrap();
     assert!(reason.contains("1024 positions"), "{reason}");
     // The run's prompts are drawn from the remaining rows.
-    let work = quorum_coordinator::state::Task { purpose: quorum_core::TaskKind::Train, step: 0, slot: 0 };
-    let record: &Record = p.material.record(work).unwrap();
+    let work = quorum_scheduler::Task { purpose: quorum_core::TaskKind::Train, step: 0, slot: 0 };
+    let record: &Record = p.inputs.record(work).unwrap();
     assert_ne!(record.row, 1);
-    p.material.supervised_group(work).unwrap();
+    p.inputs.supervised_group(work).unwrap();
 }
 
 /// A run directory with one committed step whose checkpoint holds the bundled model's weights.

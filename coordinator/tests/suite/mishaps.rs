@@ -7,8 +7,8 @@ use crate::fake;
 use fake::coordinator::{Coordinator, history};
 use fake::learner::Learner;
 use fake::worker::Worker;
-use quorum_coordinator::run::RunEnd;
 use quorum_proto::v1::{self, SubmitOutcome};
+use quorum_server::run::RunEnd;
 use std::path::Path;
 use std::time::Duration;
 use tonic::Code;
@@ -68,7 +68,7 @@ async fn a_lost_worker_loses_only_its_leases() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prompt_that_fails_twice_is_set_aside_and_the_run_goes_on() {
+async fn a_prompt_that_fails_twice_is_skipped_and_the_run_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let c = Coordinator::start(dir.path(), &["eval.enabled=false", "run.steps=1"]);
     let mut learner = Learner::join(&c.url, "learner", dir.path()).await.unwrap();

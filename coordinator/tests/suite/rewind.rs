@@ -7,8 +7,8 @@ use fake::coordinator::{Coordinator, history};
 use fake::learner::Learner;
 use fake::worker::Worker;
 use quorum_coordinator::commands::rewind::take_back;
-use quorum_coordinator::run::RunEnd;
 use quorum_proto::v1;
+use quorum_server::run::RunEnd;
 use std::path::Path;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::fake;
 use fake::coordinator::{Coordinator, history};
 use fake::learner::Learner;
 use fake::worker::Worker;
-use quorum_coordinator::run::RunEnd;
+use quorum_server::run::RunEnd;
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::JoinHandle;

@@ -5,9 +5,9 @@ use crate::fake;
 use fake::coordinator::{Coordinator, history};
 use fake::learner::Learner;
 use fake::worker::Worker;
-use quorum_coordinator::ledger::History;
-use quorum_coordinator::run::RunEnd;
 use quorum_proto::v1::GroupMsg;
+use quorum_server::run::RunEnd;
+use quorum_store::ledger::History;
 use std::time::Duration;
 
 #[test]

@@ -88,7 +88,6 @@ pub use extract::{ExtractRule, closes_thought, extract, extract_by, opened_thoug
 pub use grade::{GradeError, grade, grade_by, grade_response, grade_response_by, grader_of_line};
 pub use grader::{Answer, Grader, RULES};
 pub use label::Label;
-#[doc(hidden)]
 pub use orders::OptionOrders;
 pub(crate) use prose::unit::covers;
 

@@ -14,7 +14,6 @@ pub struct Alias {
     pub key: &'static str,
     /// How the two settings differ; empty if they do not.
     pub remark: &'static str,
-    #[doc(hidden)]
     pub conversion: Conversion,
 }
 

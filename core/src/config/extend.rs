@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn every_step_has_its_lesson() {
+    fn every_step_has_its_teacher() {
         let of = |set: &[&str]| {
             let set = ["preset=digits-grpo"].iter().chain(set).map(|s| (*s).to_owned()).collect::<Vec<_>>();
             load(None, &set).unwrap().teacher_rounds()

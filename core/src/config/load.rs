@@ -50,7 +50,6 @@ pub fn from_toml(text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
 ///
 /// # Errors
 /// As [`load`].
-#[doc(hidden)]
 pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunConfig, ConfigError> {
     let known = to_table(&RunConfig::default())?;
     let mut table = to_table(config)?;
@@ -64,7 +63,6 @@ pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunCon
 }
 
 /// The dotted keys that a file and overrides set themselves, without those of recipes and presets.
-#[doc(hidden)]
 pub fn list_given_keys(file: Option<&Path>, overrides: &[String]) -> BTreeSet<String> {
     let known = to_table(&RunConfig::default()).unwrap_or_default();
     let mut keys = Vec::new();
@@ -86,13 +84,10 @@ pub struct Examined {
     /// One message per error.
     pub mistakes: Vec<String>,
     /// If settings of another trainer were translated: where Quorum trains differently.
-    #[doc(hidden)]
     pub notes: Vec<String>,
     /// That trainer's keys that have no effect on the result.
-    #[doc(hidden)]
     pub without_effect: Vec<String>,
     /// The files that prompts were read from.
-    #[doc(hidden)]
     pub prompt_files: Vec<PathBuf>,
 }
 

@@ -19,7 +19,6 @@ mod presets;
 mod prompt_files;
 mod recipes;
 mod sections;
-#[doc(hidden)]
 pub mod sources;
 mod train;
 mod validate;
@@ -27,18 +26,14 @@ mod versions;
 pub(crate) mod voters;
 mod younger;
 
-pub use crate::deprecated::config::*;
 pub use crate::vote::Truncated;
 pub use aliases::{ALIASES, Alias};
-#[doc(hidden)]
 pub use aliases::{Conversion, alias};
 pub use digest::digest;
 pub use error::ConfigError;
 pub use explain::{Key, Section, annotated, explain, key, reference, sections};
-#[doc(hidden)]
 pub use foreign::BARE_OVERRIDES;
 pub use load::{Examined, examine, from_toml, load, load_resolved, to_table, to_toml};
-#[doc(hidden)]
 pub use load::{apply_settings, list_given_keys};
 pub use merge::put;
 pub use methods::methods;
@@ -103,7 +98,6 @@ impl RunConfig {
     }
 
     /// Whether rewards come from Python functions that get this as their ground truth.
-    #[doc(hidden)]
     pub fn gives_function(&self, truth: GroundTruth) -> bool {
         self.rollout.reward == RewardSource::Function && self.rollout.ground_truth == truth
     }
@@ -114,13 +108,11 @@ impl RunConfig {
     }
 
     /// Whether the training data's labels reach the rewards.
-    #[doc(hidden)]
     pub fn rewards_by_labels(&self) -> bool {
         self.rollout.reward.rule().needs_labels || self.gives_function(GroundTruth::Label)
     }
 
     /// The bytes of `checkpoint.texts_mb` that are reserved for the responses of evaluations.
-    #[doc(hidden)]
     pub fn evaluation_text_bytes(&self) -> u64 {
         let evaluates = self.eval.enabled && !self.data.test.is_empty() && self.data.behaviours().audits;
         if evaluates { self.checkpoint.texts_mb.saturating_mul(1_000_000) / 4 } else { 0 }
@@ -162,7 +154,6 @@ impl RunConfig {
     }
 
     /// Whether workers ever answer with a trained adapter on the projector.
-    #[doc(hidden)]
     pub fn samples_with_projector_adapter(&self) -> bool {
         let relabels = self.teacher.votes() && self.teacher.every > 0 || self.rollout.anchor_share > 0.0;
         self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || self.has_test() || relabels)
@@ -174,7 +165,6 @@ impl RunConfig {
     }
 
     /// Whether workers may answer anything between the publication of this version and the next update.
-    #[doc(hidden)]
     pub fn may_sample_version(&self, version: u64) -> bool {
         let rollout = &self.rollout;
         let samples_in_steps = self.objective.kind.samples() || rollout.anchor_share > 0.0 || rollout.blind_share > 0.0;
@@ -186,7 +176,6 @@ impl RunConfig {
     }
 
     /// The most tokens of any response that a worker generates.
-    #[doc(hidden)]
     pub fn max_response_tokens(&self) -> u32 {
         let evaluated = if self.eval.enabled { self.eval_tokens() } else { 0 };
         self.rollout.max_new_tokens.max(self.teacher.max_new_tokens).max(evaluated)

@@ -6,7 +6,6 @@ use crate::reward::RewardSource;
 impl RunConfig {
     /// Whether the model is all that the run learns from. Labels, programs, other models and the pool's corrections
     /// bring knowledge of their own.
-    #[doc(hidden)]
     pub fn learns_from_itself(&self) -> bool {
         let is_rewarded_by_program = matches!(self.rollout.reward, RewardSource::Command | RewardSource::Function)
             && !self.gives_function(GroundTruth::Majority);
@@ -16,7 +15,6 @@ impl RunConfig {
     }
 
     /// The setting that rules out `view.rotate_options`, and why.
-    #[doc(hidden)]
     pub fn find_obstacle_to_rotation(&self) -> Option<&'static str> {
         let reward = self.rollout.reward.rule();
         let is_program = matches!(self.rollout.reward, RewardSource::Command | RewardSource::Function);

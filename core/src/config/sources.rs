@@ -53,7 +53,6 @@ pub(super) fn is_hub_name(name: &str) -> bool {
 
 /// Replaces a leading `~/` with the home directory, unless the path exists as it is written. No shell has done that for
 /// a path in a configuration file, or after `key=`.
-#[doc(hidden)]
 pub fn expand_home(path: &str) -> String {
     match (path.strip_prefix("~/"), std::env::var("HOME")) {
         (Some(rest), Ok(home)) if !Path::new(path).exists() => format!("{home}/{rest}"),

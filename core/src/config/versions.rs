@@ -53,25 +53,21 @@ impl PoolSection {
     }
 
     /// Whether the voters' labels depart from a plain majority's only on clear evidence.
-    #[doc(hidden)]
     pub fn favours_majority(&self) -> bool {
         self.behaviours().favours_majority
     }
 
     /// Whether known labels adjust the voters' weights in proportion, and spread only once some bear that out.
-    #[doc(hidden)]
     pub fn weighs_by_labels(&self) -> bool {
         self.behaviours().weighs_by_labels
     }
 
     /// Whether known labels can show that one voter is better than a majority which is often wrong.
-    #[doc(hidden)]
     pub fn finds_better_voter(&self) -> bool {
         self.behaviours().finds_better_voter
     }
 
     /// Whether a field's text is spelled as most voters spell it, and a student is taught its own spelling.
-    #[doc(hidden)]
     pub fn counts_spellings(&self) -> bool {
         self.behaviours().counts_spellings
     }

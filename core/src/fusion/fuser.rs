@@ -16,7 +16,6 @@ pub struct Fuser {
     pub weighing: Weighing,
     pub suspects: Vec<Suspect>,
     /// For each voter, whether another agrees with it beyond chance.
-    #[doc(hidden)]
     pub confirmed: Vec<bool>,
     /// `None` under rules that take the plain weighted mean.
     guards: Option<Guards>,

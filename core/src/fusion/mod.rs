@@ -33,7 +33,6 @@ pub mod voter {
     pub use crate::config::voters::{Voter, endpoint, extra_body, host, name};
 }
 
-pub use crate::deprecated::fusion::*;
 pub use fuser::Fuser;
 pub use suspects::Suspect;
 

@@ -88,7 +88,6 @@
 //! look for. A rule that fires is still reported at once.
 
 mod advice;
-#[doc(hidden)]
 pub mod fields;
 mod no_signal;
 mod point;
@@ -105,7 +104,6 @@ use crate::config::RunConfig;
 use crate::drift::Drift;
 use crate::text::count;
 use fields::FieldShares;
-#[doc(hidden)]
 pub use no_signal::NoSignal;
 pub use point::{Point, Probe};
 use point::{groups, mean};
@@ -177,7 +175,6 @@ pub struct Health {
 
 impl Health {
     /// Adds the result of the check for drift. It leads unless the run is failing.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_drift(mut self, drift: Option<&Drift>) -> Self {
         let Some(reason) = drift.and_then(Drift::to_reason) else { return self };
@@ -263,7 +260,6 @@ pub fn assess(points: &[Point], probes: &[Probe], config: &RunConfig) -> Health 
 }
 
 /// As [`assess`], with each step's shares by field.
-#[doc(hidden)]
 pub fn assess_with_fields(points: &[Point], fields: &[FieldShares], probes: &[Probe], config: &RunConfig) -> Health {
     let rollbacks = rollback::Rollbacks::from_points(points);
     let since = points.get(rollbacks.since() as usize..).unwrap_or_default();

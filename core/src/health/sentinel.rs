@@ -32,7 +32,6 @@ pub const GRAVE: [&str; 18] = [
 ];
 
 /// The same for the fields of a schema.
-#[doc(hidden)]
 pub const GRAVE_FOR_FIELDS: [&str; 2] = ["absent_field", "one_value"];
 
 /// Shares that are high in a healthy run. However a run collapses, one of them falls before its health level turns bad.
@@ -71,7 +70,6 @@ impl Sentinel {
     }
 
     /// As [`Self::add`], with the step's shares by field.
-    #[doc(hidden)]
     pub fn add_with_fields(&mut self, point: Point, fields: FieldShares, probes: &[Probe], config: &RunConfig) {
         if let Some(to) = point.rollback_to {
             let mut rollbacks = std::mem::take(&mut self.rollbacks);

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: true,
-    paid: "for having been given to the images as they are, not to distorted ones: **no label of the training data \
+    description: "for having been given to the images as they are, not to distorted ones: **no label of the training data \
            was used**",
     assign,
 };

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: None,
     between_views: false,
-    paid: "by a program of the user's (`rollout.reward_command`): whether it knew labels is for its author to say",
+    description: "by a program of the user's (`rollout.reward_command`): whether it knew labels is for its author to say",
     assign,
 };
 

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: None,
     between_views: false,
-    paid: "by agreement with the answer that the group gave with the most certainty: **no label of the training data \
+    description: "by agreement with the answer that the group gave with the most certainty: **no label of the training data \
            was used**",
     assign,
 };

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by agreement with the majority answer to other augmentations of the same image: **no label of the training \
+    description: "by agreement with the majority answer to other augmentations of the same image: **no label of the training \
            data was used**",
     assign,
 };

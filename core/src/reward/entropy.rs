@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: None,
     between_views: false,
-    paid: "for being certain, whatever the answer: a comparison, not meant for use; **no label of the training data \
+    description: "for being certain, whatever the answer: a comparison, not meant for use; **no label of the training data \
            was used**",
     assign,
 };

@@ -13,7 +13,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by agreement with the majority of random halves of its group, on average: **no label of the training data \
+    description: "by agreement with the majority of random halves of its group, on average: **no label of the training data \
            was used**",
     assign,
 };

@@ -14,7 +14,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: None,
     between_views: false,
-    paid: "by Python functions of the user's (`rollout.reward_functions`)",
+    description: "by Python functions of the user's (`rollout.reward_functions`)",
     assign,
 };
 

@@ -11,7 +11,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by comparison with the reference answers of the training data: this run **used labels**",
+    description: "by comparison with the reference answers of the training data: this run **used labels**",
     assign,
 };
 

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: Some(1.0),
     between_views: false,
-    paid: "by the points that the model gave its own responses: **no label of the training data was used**",
+    description: "by the points that the model gave its own responses: **no label of the training data was used**",
     assign,
 };
 

@@ -11,7 +11,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by agreement with the group's own majority answer: **no label of the training data was used**",
+    description: "by agreement with the group's own majority answer: **no label of the training data was used**",
     assign,
 };
 

@@ -13,7 +13,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: None,
     between_views: false,
-    paid: "by agreement with a clear majority of the group, and penalised for improbable answers where there was \
+    description: "by agreement with a clear majority of the group, and penalised for improbable answers where there was \
            none: **no label of the training data was used**",
     assign,
 };

@@ -20,7 +20,6 @@ mod self_certainty;
 mod soft;
 
 pub use command::bounded;
-#[doc(hidden)]
 pub use function::RewardFunction;
 
 use crate::types::Completion;
@@ -129,7 +128,7 @@ pub struct Rule {
     /// the original prompt.
     pub between_views: bool,
     /// Completes the sentence of a model card that says how responses were rewarded.
-    pub paid: &'static str,
+    pub description: &'static str,
     /// Computes the rewards, which all start at 0.
     assign: fn(&Pool, &mut Rewards),
 }

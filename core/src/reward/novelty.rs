@@ -14,7 +14,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: None,
     between_views: false,
-    paid: "by agreement with the group's majority answer, more if it was worded unlike the others: **no label of the \
+    description: "by agreement with the group's majority answer, more if it was worded unlike the others: **no label of the \
            training data was used**",
     assign,
 };

@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "at random: a control run, not meant for use",
+    description: "at random: a control run, not meant for use",
     assign,
 };
 

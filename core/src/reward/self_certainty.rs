@@ -12,7 +12,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: true,
     judged: Some(1e3),
     between_views: false,
-    paid: "for certainty, whatever the answer: **no label of the training data was used**",
+    description: "for certainty, whatever the answer: **no label of the training data was used**",
     assign,
 };
 

@@ -11,7 +11,7 @@ pub(super) static RULE: Rule = Rule {
     reads_responses: false,
     judged: None,
     between_views: false,
-    paid: "by how many answers of the group agreed with it: **no label of the training data was used**",
+    description: "by how many answers of the group agreed with it: **no label of the training data was used**",
     assign,
 };
 

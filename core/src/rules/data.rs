@@ -29,52 +29,36 @@ pub struct DataRules {
     pub refuses_inner_adapters: bool,
     /// Fields: a value, a reply and a schema are read whole or not at all, a typed cell stays typed, and a column's
     /// format needs several cells to show it.
-    #[doc(hidden)]
     pub whole_values: bool,
     /// Documents: PDF, TIFF and HEIC files are read, and an endpoint gets images at a size that suits them.
-    #[doc(hidden)]
     pub documents: bool,
     /// Responses: a model's own markup is sampled and kept, and a control token that a label spells stays text.
-    #[doc(hidden)]
     pub own_markup: bool,
     /// Null wins a group's vote on a field only with more than half of the answers.
-    #[doc(hidden)]
     pub null_needs_majority: bool,
     /// In a group's vote on a field, the commonest spelling stands for the answers that agree.
-    #[doc(hidden)]
     pub counts_spellings: bool,
     /// The response limit that a schema implies rises if the labels need more.
-    #[doc(hidden)]
     pub fits_limit_to_labels: bool,
     /// An infinity in a table of fields is a value that cannot be read, and no blank.
-    #[doc(hidden)]
     pub reports_infinities: bool,
     /// The words and marks around a value count wherever they stand, and printed text is not taken for a remark.
-    #[doc(hidden)]
     pub checks_surroundings: bool,
     /// No part of a reply or a schema that bears on a field is passed over, and an empty list is as blank as null.
-    #[doc(hidden)]
     pub checks_all_parts: bool,
     /// Items are matched by the cells that tell them apart, and their cells are read and spelled as fields are.
-    #[doc(hidden)]
     pub treats_items_as_fields: bool,
     /// A template or a system prompt may be a file or Jinja, and an assistant's unfinished turn is continued.
-    #[doc(hidden)]
     pub foreign_prompts: bool,
     /// Training labels are read as test labels are, and a repeated id is never matched by guess.
-    #[doc(hidden)]
     pub reads_labels_as_data: bool,
     /// Steps report their accuracy where there are labels, and evaluations keep responses and tell test sets apart.
-    #[doc(hidden)]
     pub audits: bool,
     /// Installed fonts stand in for missing ones, a grey TIFF may have alpha, and a name may give a range of pages.
-    #[doc(hidden)]
     pub renders_more: bool,
     /// A voter's file may have stored replies, a row for each item, typed values, or any column that names the files.
-    #[doc(hidden)]
     pub reads_tool_output: bool,
     /// A field with `format: time` is a time of day, and no text.
-    #[doc(hidden)]
     pub reads_times: bool,
 }
 

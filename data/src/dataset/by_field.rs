@@ -81,7 +81,6 @@ impl Dataset {
     }
 
     /// The cells of a row of [`Self::input_rows`], in the schema's order. Without a schema, the row itself.
-    #[doc(hidden)]
     pub fn cells_in(&self, row: InputRow) -> &[Record] {
         let start = self.records.partition_point(|record| record.input_row() < row);
         let end = self.records.partition_point(|record| record.input_row() <= row);

@@ -13,7 +13,6 @@ const MAX_NAMED: usize = 10;
 
 impl Dataset {
     /// The name and a digest of each installed font that its pages were rendered with. `None` if it has no pages.
-    #[doc(hidden)]
     pub fn list_installed_fonts(&self) -> Option<String> {
         let mut pages = list_pages(self.records()).peekable();
         pages.peek()?;

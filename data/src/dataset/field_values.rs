@@ -32,7 +32,6 @@ const LINE_COLUMNS: [&str; 10] = [
 ];
 
 /// What a line has for a field.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub enum FieldCell<'a> {
     Filled(&'a Value),
@@ -42,7 +41,6 @@ pub enum FieldCell<'a> {
     Failed(String),
 }
 
-#[doc(hidden)]
 pub struct FieldValues {
     pub(super) schema: Schema,
     /// Each field's column, then each field's confidences, and then [`LINE_COLUMNS`].

@@ -10,7 +10,6 @@ use serde_json::Value;
 use std::path::Path;
 
 /// A list of which each row has one item.
-#[doc(hidden)]
 pub struct ItemRows {
     /// The index of the list's field.
     field: usize,

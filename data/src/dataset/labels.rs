@@ -65,7 +65,6 @@ impl Dataset {
     ///
     /// # Errors
     /// The file cannot be read.
-    #[doc(hidden)]
     pub fn count_rows_in(&self, labels: &Path) -> Result<usize, DataError> {
         Ok(match self.match_labels(labels)? {
             Matched::Cells(labelled) => labelled.len(),

@@ -7,7 +7,6 @@ const NO_ERROR: [&str; 14] =
     ["", "false", "0", "0.0", "ok", "success", "no", "none", "null", "nan", "n/a", "-", "[]", "{}"];
 
 /// Why a line has failed, if it has. `read_cell` gives its text in a column, if the table has that.
-#[doc(hidden)]
 pub fn find_line_error(read_cell: impl Fn(&str) -> Option<String>) -> Option<String> {
     let find_error = |name: &str| read_cell(name).filter(|error| !is_one_of(error, &NO_ERROR));
     let is_failure = |status: &String| is_one_of(status, &FAILED) || matches!(status.parse::<f64>(), Ok(400.0..600.0));
@@ -20,7 +19,6 @@ pub fn find_line_error(read_cell: impl Fn(&str) -> Option<String>) -> Option<Str
 }
 
 /// Whether a `finish_reason` says that the model did not finish.
-#[doc(hidden)]
 pub fn is_cut_off(finish_reason: &str) -> bool {
     is_one_of(finish_reason, &CUT_OFF)
 }

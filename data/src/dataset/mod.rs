@@ -63,16 +63,13 @@ pub use class_folders::may_be_unsorted;
 pub(crate) use documents::Demand;
 pub use field_values::{FieldCell, FieldValues};
 pub use fields::{Field, FieldItem, Fields, Values, read_fields, read_values};
-#[doc(hidden)]
 pub use formats::{CsvExpectation, ParquetType, SavedCsv, SavedRow, SheetRequest};
 pub use formats::{Worksheet, read_worksheet, shows_percentage_or_date, workbook_as_csv};
 pub(crate) use implied::{PREFILL, SHOWN_CHOICES};
 pub use item_rows::ItemRows;
 pub use line_errors::{find_line_error, is_cut_off};
-#[doc(hidden)]
 pub use name::folded as fold_column_name;
 pub use options::{ImageCheck, OpenOptions};
-#[doc(hidden)]
 pub use rows::SourceRow;
 pub use select::select_files;
 pub(crate) use stored::Page;
@@ -228,7 +225,6 @@ impl Dataset {
     }
 
     /// Whether each record is an image file, with its path in the folder as its id.
-    #[doc(hidden)]
     pub fn is_image_folder(&self) -> bool {
         self.is_image_folder
     }
@@ -239,7 +235,6 @@ impl Dataset {
     }
 
     /// The column whose questions a fixed template replaces by others.
-    #[doc(hidden)]
     pub fn replaced_column(&self) -> Option<&str> {
         self.replaced_column.as_deref()
     }

@@ -57,15 +57,11 @@ pub struct OpenOptions {
     /// As `data.render_on_demand`.
     pub render_on_demand: bool,
     /// The bytes that the cells of a schema may take, if there is a limit.
-    #[doc(hidden)]
     pub memory: Option<u64>,
     /// The bytes that the command needs for each of them, beside its question.
-    #[doc(hidden)]
     pub cell_bytes: u64,
-    #[doc(hidden)]
     pub sheet: SheetRequest,
     /// Whether the fields of a Parquet file keep the types of times, of nested timestamps and of large floats.
-    #[doc(hidden)]
     pub keeps_all_types: bool,
 }
 

@@ -25,7 +25,6 @@ impl Dataset {
     ///
     /// # Errors
     /// A file cannot be read.
-    #[doc(hidden)]
     pub fn read_source_rows(&self, answer_column: &str) -> Result<HashMap<u64, SourceRow>, DataError> {
         let columns = Columns { answer: answer_column.to_owned(), ..self.options.columns.clone() };
         let options = OpenOptions { columns, ..(*self.options).clone() };

@@ -85,7 +85,7 @@ fn files_of_other_writers_are_read() {
 }
 
 #[test]
-fn bad_rows_are_set_aside_with_a_reason_and_the_rest_keeps_its_order() {
+fn bad_rows_are_skipped_with_a_reason_and_the_rest_keeps_its_order() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("x.parquet");
     let png = image("rgb.png");

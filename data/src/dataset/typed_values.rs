@@ -8,7 +8,6 @@ use serde_json::{Map, Value};
 const REMARK_KEYS: [&str; 5] = ["confidence", "boundingRegions", "bounding_regions", "spans", "source"];
 
 /// Takes the values out of a cell's typed fields, which a table without types has as text.
-#[doc(hidden)]
 pub fn unwrap_typed_cell(cell: &mut Value, rules: DataRules) {
     let text = cell.as_str().filter(|text| text.contains("type"));
     let Some(parsed) = text.and_then(|text| parse_literal(text, rules)) else { return unwrap_typed_values(cell) };

@@ -117,7 +117,6 @@ pub enum ColumnType {
 }
 
 impl ColumnType {
-    #[doc(hidden)]
     pub fn is_number(self) -> bool {
         matches!(self, Self::Real | Self::Whole)
     }
@@ -134,7 +133,6 @@ pub struct FieldQuestion {
 }
 
 /// The settings that a schema is made from.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaSource {
     pub text: String,
@@ -180,7 +178,6 @@ impl Schema {
     ///
     /// # Errors
     /// As for [`Self::parse`], or the locale is unknown.
-    #[doc(hidden)]
     pub fn load(source: &SchemaSource) -> Result<Self, String> {
         static LAST: Mutex<Option<(SchemaSource, Schema)>> = Mutex::new(None);
         let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
@@ -200,33 +197,28 @@ impl Schema {
     ///
     /// # Errors
     /// It is not JSON.
-    #[doc(hidden)]
     pub fn compact(text: &str) -> Result<String, String> {
         parse::read_json(text).map(|file| file.to_string())
     }
 
     /// # Errors
     /// The value of `data.locale` names no locale under any rules.
-    #[doc(hidden)]
     pub fn check_locale(name: &str) -> Result<(), String> {
         Locale::parse(name, DataRules::new(1)).map(drop)
     }
 
     /// Whether a field takes the name of a table's column, which may be in any case.
-    #[doc(hidden)]
     pub fn has_field(&self, column: &str) -> bool {
         self.fields
             .iter()
             .any(|field| [&field.name, field.top_key()].iter().any(|name| name.eq_ignore_ascii_case(column)))
     }
 
-    #[doc(hidden)]
     pub fn has_lists(&self) -> bool {
         self.fields.iter().any(|field| field.items().is_some())
     }
 
     /// False under the older rules that a stored run may have.
-    #[doc(hidden)]
     pub fn reads_whole_values(&self) -> bool {
         self.fields.iter().all(|field| field.reads_whole_values())
     }
@@ -259,25 +251,21 @@ impl SchemaField {
     }
 
     /// Whether a value has many spellings, none of which is canonical.
-    #[doc(hidden)]
     pub fn is_free_text(&self) -> bool {
         self.behaviour.is_free_text()
     }
 
     /// What its items are, if it is a list other than one of tags.
-    #[doc(hidden)]
     pub fn items(&self) -> Option<&ItemSchema> {
         if let FieldKind::List(items) = &self.kind { Some(items) } else { None }
     }
 
     /// The tags of a list; none for any other field.
-    #[doc(hidden)]
     pub fn tags(&self) -> &[String] {
         self.behaviour.tags()
     }
 
     /// Its possible values as a table shows them, or its tags; none for an open field.
-    #[doc(hidden)]
     pub fn list_values(&self) -> Vec<String> {
         if !self.tags().is_empty() {
             return self.tags().to_vec();
@@ -326,7 +314,6 @@ impl SchemaField {
     ///
     /// # Errors
     /// As for [`Self::split`].
-    #[doc(hidden)]
     pub fn split_whole(&self, value: &Value) -> Result<Vec<String>, String> {
         let texts = self.split_unchecked(value)?;
         if !self.tags().is_empty() && !value.is_null() {
@@ -340,7 +327,6 @@ impl SchemaField {
     ///
     /// # Errors
     /// As for [`Self::split`].
-    #[doc(hidden)]
     pub fn split_unchecked(&self, value: &Value) -> Result<Vec<String>, String> {
         if self.items().is_some() {
             return self.behaviour.split(value);
@@ -353,24 +339,20 @@ impl SchemaField {
     }
 
     /// False under the older rules that a stored run may have.
-    #[doc(hidden)]
     pub fn reads_whole_values(&self) -> bool {
         self.rules.whole_values
     }
 
-    #[doc(hidden)]
     pub fn rules(&self) -> DataRules {
         self.rules
     }
 
     /// Whether its values can be written in several ways, among which a [`ColumnFormat`] chooses.
-    #[doc(hidden)]
     pub fn has_formats(&self) -> bool {
         !self.behaviour.notations().is_empty()
     }
 
     /// A label as a table has it. A tag's label, and one without a value, stay as they are.
-    #[doc(hidden)]
     pub fn show_label(&self, label: &str) -> String {
         match self.to_json(&[Some(label)]).filter(|_| self.tags().is_empty()) {
             Some(Value::Number(number)) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
@@ -418,7 +400,6 @@ impl FieldQuestion {
     }
 
     /// The [key](Self::key) of a label, unless that says that the value is absent.
-    #[doc(hidden)]
     pub fn key_if_filled(&self, label: &str) -> Option<String> {
         (label != self.absent_label()).then(|| self.key(label))
     }

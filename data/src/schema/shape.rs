@@ -20,7 +20,6 @@ pub(super) enum Content {
 }
 
 /// The type of a column in a format that has objects and lists.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnShape {
     Plain(ColumnType),
@@ -106,7 +105,6 @@ pub(super) fn describe_members(members: &[Member]) -> String {
 
 impl Schema {
     /// Gives a line of a table the schema's shape. Each object replaces its first field.
-    #[doc(hidden)]
     pub fn nest(&self, mut line: Map<String, Value>) -> Map<String, Value> {
         for member in self.list_objects() {
             let fields = member.list_fields();
@@ -119,7 +117,6 @@ impl Schema {
     }
 
     /// Adds the fields of a line's objects under their dotted names.
-    #[doc(hidden)]
     pub fn flatten(&self, line: &mut Map<String, Value>) {
         for field in self.list_objects().flat_map(Member::list_fields) {
             if let Some(value) = line.get(field.top_key()).map(|object| field.find_below(object)) {
@@ -129,7 +126,6 @@ impl Schema {
     }
 
     /// Moves the fields that [`Self::flatten`] added back into their objects.
-    #[doc(hidden)]
     pub fn unflatten(&self, line: &mut Map<String, Value>) {
         for member in self.list_objects() {
             if line.contains_key(&member.key) {
@@ -140,7 +136,6 @@ impl Schema {
     }
 
     /// A nested key that has been removed from all of these lines, or from all of their items.
-    #[doc(hidden)]
     pub fn find_lost_key(&self, lines: &[Map<String, Value>]) -> Option<String> {
         for field in &self.fields {
             let tops = lines.iter().filter_map(|line| line.get(field.top_key()));
@@ -158,7 +153,6 @@ impl Schema {
     }
 
     /// The key and the shape of each top-level object and list.
-    #[doc(hidden)]
     pub fn list_nested_columns(&self) -> Vec<(&str, ColumnShape)> {
         let nested = self.members.iter().filter(|member| member.has_parts());
         nested.map(|member| (member.key.as_str(), member.to_column_shape())).collect()
@@ -196,7 +190,6 @@ fn merge_into(earlier: &mut Value, later: Value) {
 
 impl SchemaField {
     /// The key of the outermost object that it is in, or else its own name.
-    #[doc(hidden)]
     pub fn top_key(&self) -> &str {
         &self.path[0]
     }

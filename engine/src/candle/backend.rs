@@ -52,7 +52,7 @@ impl BackendFiller {
         if tensor.len() != entry.range.len() {
             let found = tensor.len();
             let expected = entry.range.len();
-            return Err(EngineError::SlabLength { what: "a frozen tensor", found, expected });
+            return Err(EngineError::BufferLength { what: "a frozen tensor", found, expected });
         }
         let mut values = vec![0.0f32; tensor.len()];
         tensor.read(0, &mut values);
@@ -90,7 +90,7 @@ impl CandleBackend {
     fn host_weights<'a>(&self, engine: &Engine, weights: &'a [f32]) -> Result<HostWeights<'a>> {
         let expected = engine.plan.sizes.trainable;
         if weights.len() != expected {
-            return Err(EngineError::SlabLength { what: "the parameter buffer", found: weights.len(), expected });
+            return Err(EngineError::BufferLength { what: "the parameter buffer", found: weights.len(), expected });
         }
         Ok(HostWeights { weights, print: fingerprint(weights), bf16: self.bf16 })
     }

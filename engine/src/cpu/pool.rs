@@ -108,7 +108,7 @@ impl Pool {
     pub fn panels(&self, plan: &Plan, params: &[f32], threads: usize) -> Result<Arc<PackedWeights>, EngineError> {
         let expected = plan.sizes.trainable;
         if params.len() != expected {
-            return Err(EngineError::SlabLength { what: "the parameter buffer", found: params.len(), expected });
+            return Err(EngineError::BufferLength { what: "the parameter buffer", found: params.len(), expected });
         }
         let print = fingerprint(params);
         let mut cached = lock(&self.panels);

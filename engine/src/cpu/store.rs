@@ -174,7 +174,7 @@ impl Filler {
         if tensor.len() != entry.range.len() {
             let found = tensor.len();
             let expected = entry.range.len();
-            return Err(EngineError::SlabLength { what: "a frozen tensor", found, expected });
+            return Err(EngineError::BufferLength { what: "a frozen tensor", found, expected });
         }
         let linear = self.linears.iter().find(|m| m.param.range.contains(&entry.range.start));
         if let Some(m) = linear {

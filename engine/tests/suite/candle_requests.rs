@@ -76,7 +76,7 @@ fn bad_requests_are_refused_by_name() {
 }
 
 #[test]
-fn a_slab_or_layout_of_another_model_is_refused() {
+fn a_buffer_or_layout_of_another_model_is_refused() {
     let config = small_vl(false);
     let (layout, params) = random_weights(&config, 14);
     let error = |layout: Arc<Layout>, params: &[f32]| {

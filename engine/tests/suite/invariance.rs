@@ -210,7 +210,10 @@ fn cancelling_and_bad_input_are_errors() {
     let mut damaged = m.weights.clone();
     damaged[m.checkpoint.layout.get("model.norm.weight").unwrap().range.start] = f32::NAN;
     assert!(matches!(engine.generate(&damaged, &m.requests(), &|| false), Err(EngineError::NotFinite(_))));
-    assert!(matches!(engine.generate(&m.weights[1..], &m.requests(), &|| false), Err(EngineError::SlabLength { .. })));
+    assert!(matches!(
+        engine.generate(&m.weights[1..], &m.requests(), &|| false),
+        Err(EngineError::BufferLength { .. })
+    ));
     let mut g = m.request(0, 1, 5);
     g.sampling.temperature = f32::NAN;
     assert!(matches!(engine.generate(&m.weights, &[g], &|| false), Err(EngineError::Request(_))));

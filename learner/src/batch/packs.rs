@@ -35,7 +35,6 @@ pub struct Outline {
     /// `None` if ranks are assigned whole lanes.
     pub tokens: Option<Vec<usize>>,
     /// Whether whole questions take turns among the lanes, instead of single packs.
-    #[doc(hidden)]
     pub by_question: bool,
 }
 

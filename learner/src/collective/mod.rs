@@ -15,7 +15,6 @@ mod one;
 pub use self::mpi::Mpi;
 #[cfg(feature = "nccl")]
 pub use self::nccl::Nccl;
-pub use crate::deprecated::collective::*;
 pub use one::OneRank;
 pub use quorum_fabric::collective::{CollectiveError, Interrupt, Late, Timeout};
 
@@ -113,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_cover_the_slab_in_whole_blocks() {
+    fn shares_cover_the_parameters_in_whole_blocks() {
         for total in [0, 1, 4095, 4096, 4097, 50_000, 1 << 20] {
             for world in 1..=9 {
                 let ranges = shares(total, world);

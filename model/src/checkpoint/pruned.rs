@@ -50,7 +50,6 @@ impl Checkpoint {
     ///
     /// # Errors
     /// The directory has no such weights.
-    #[doc(hidden)]
     pub fn open_weights_in(&self, dir: &Path, tokens: &[u32]) -> Result<StoredWeights, ModelError> {
         if tokens.is_empty() {
             return StoredWeights::open(dir, &self.layout, self.config.tie_word_embeddings);

@@ -55,7 +55,6 @@ impl Processor {
     }
 
     /// The tokens that a pruned model still has, ascending. A whole model gives none.
-    #[doc(hidden)]
     pub fn retained_tokens(&self) -> &[u32] {
         self.retained_tokens.as_deref().unwrap_or_default()
     }

@@ -43,7 +43,6 @@ impl Processor {
     ///
     /// # Errors
     /// As for [`Self::prompt_length`].
-    #[doc(hidden)]
     pub fn measure_turns(&self, turns: super::Turns, images: &[(u32, u32)]) -> Result<PromptLength, ModelError> {
         if self.is_contrastive() {
             return self.length_of_image_alone(images);

@@ -44,19 +44,16 @@ impl Processor {
     }
 
     /// The text of a response, without its stop token.
-    #[doc(hidden)]
     pub fn decode_response(&self, ids: &[u32]) -> Result<String, ModelError> {
         self.tokenizer.decode_response(ids)
     }
 
     /// The tokens of a response. The spelling of a control token stays text, and that of markup becomes its token.
-    #[doc(hidden)]
     pub fn encode_response(&self, text: &str) -> Result<Vec<u32>, ModelError> {
         self.tokenizer.encode_response(text)
     }
 
     /// The tokens of a response that has no markup, so that every special token's spelling stays text.
-    #[doc(hidden)]
     pub fn encode_plain_response(&self, text: &str) -> Result<SpannedTokens, ModelError> {
         self.tokenizer.encode_plain_response(text)
     }

@@ -8,7 +8,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// Tokens, and the bytes of the text that each stands for.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpannedTokens {
     pub ids: Vec<u32>,

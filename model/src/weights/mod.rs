@@ -11,7 +11,6 @@ mod shards;
 mod stored;
 mod write;
 
-pub use crate::deprecated::weights::*;
 pub use init::random_weights;
 pub(crate) use listing::list_tensors;
 pub use raw::RawTensor;

@@ -111,10 +111,10 @@ fn names_of_newer_writers_and_their_buffers_are_read() {
 }
 
 #[test]
-fn slabs_come_back_bit_for_bit() {
+fn buffers_come_back_bit_for_bit() {
     let layout = open().layout;
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("slab.safetensors");
+    let path = dir.path().join("params.safetensors");
     let m: Vec<f32> = (0..layout.total()).map(|i| f32::from_bits(0x3000_0000 + i as u32 * 37)).collect();
     let v: Vec<f32> = m.iter().map(|x| -x * 0.3).collect();
     save_safetensors(&path, &layout, &m).unwrap();

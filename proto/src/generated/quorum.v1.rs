@@ -2572,28 +2572,8 @@ pub mod rollout_client {
             req.extensions_mut().insert(GrpcMethod::new("quorum.v1.Rollout", "Lease"));
             self.inner.unary(req, path, codec).await
         }
-        /// Hands in the group for one lease. The reply comes once the group is on disk. Repeating the call is safe, and gets
-        /// the outcome DUPLICATE.
-        pub async fn submit(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SubmitRequest>,
-        ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/quorum.v1.Rollout/Submit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("quorum.v1.Rollout", "Submit"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Hands in up to 256 groups, and replies once all are handled. If the call fails, some of the groups may have been
-        /// stored, so the worker sends all of them again.
+        /// Hands in the groups for up to 256 leases, and replies once all are on disk. If the call fails, some of them may
+        /// have been stored. Sending all again is safe, and those get the outcome DUPLICATE.
         pub async fn submit_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitBatchRequest>,
@@ -2638,14 +2618,8 @@ pub mod rollout_server {
             &self,
             request: tonic::Request<super::LeaseRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaseReply>, tonic::Status>;
-        /// Hands in the group for one lease. The reply comes once the group is on disk. Repeating the call is safe, and gets
-        /// the outcome DUPLICATE.
-        async fn submit(
-            &self,
-            request: tonic::Request<super::SubmitRequest>,
-        ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status>;
-        /// Hands in up to 256 groups, and replies once all are handled. If the call fails, some of the groups may have been
-        /// stored, so the worker sends all of them again.
+        /// Hands in the groups for up to 256 leases, and replies once all are on disk. If the call fails, some of them may
+        /// have been stored. Sending all again is safe, and those get the outcome DUPLICATE.
         async fn submit_batch(
             &self,
             request: tonic::Request<super::SubmitBatchRequest>,
@@ -2759,49 +2733,6 @@ pub mod rollout_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/quorum.v1.Rollout/Submit" => {
-                    #[allow(non_camel_case_types)]
-                    struct SubmitSvc<T: Rollout>(pub Arc<T>);
-                    impl<T: Rollout> tonic::server::UnaryService<super::SubmitRequest>
-                    for SubmitSvc<T> {
-                        type Response = super::SubmitReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SubmitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Rollout>::submit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SubmitSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

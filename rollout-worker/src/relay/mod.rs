@@ -4,7 +4,6 @@ mod cache;
 mod server;
 mod stream;
 
-pub use crate::deprecated::relay::*;
 pub use cache::{RelayCache, Tee};
 
 use crate::error::WorkerError;
@@ -43,7 +42,7 @@ pub struct RelayOptions {
 pub struct Relay {
     /// The URL to announce at Join; empty if the relay is off.
     pub url: String,
-    pub shelf: RelayCache,
+    pub cache: RelayCache,
     options: RelayOptions,
     listener: Option<Box<dyn Socket>>,
     server: Option<JoinHandle<()>>,
@@ -98,7 +97,7 @@ impl Relay {
         let Some(listen) = listen else {
             return Ok(Self {
                 url: String::new(),
-                shelf: RelayCache::default(),
+                cache: RelayCache::default(),
                 options,
                 listener: None,
                 server: None,
@@ -124,7 +123,7 @@ impl Relay {
         let bound = listener.local_addr().map_err(|e| relay_error(e.to_string()))?;
         let url = format!("{}://{bound}", if tls { "https" } else { "http" });
         let cache = RelayCache::new(options.dir.clone());
-        Ok(Self { url, shelf: cache, options, listener: Some(listener), server: None })
+        Ok(Self { url, cache, options, listener: Some(listener), server: None })
     }
 
     /// Serves this session's weights. The first call starts the server.
@@ -132,7 +131,7 @@ impl Relay {
     /// # Errors
     /// Token or certificates cannot be used.
     pub fn serve(&mut self, session: &Session) -> Result<(), WorkerError> {
-        self.shelf.serve(session);
+        self.cache.serve(session);
         let Some(listener) = self.listener.take() else { return Ok(()) };
         let relay_error = |reason: String| WorkerError::Relay { listen: self.url.clone(), reason };
         let link = &self.options.link;
@@ -157,7 +156,7 @@ impl Relay {
             builder = builder.tls_config(config).map_err(|e| relay_error(e.to_string()))?;
         }
 
-        let service = RelayService { cache: self.shelf.clone(), readers: Arc::default() };
+        let service = RelayService { cache: self.cache.clone(), readers: Arc::default() };
         let router = builder.add_service(RelayServer::with_interceptor(service, authenticator));
         let incoming = Incoming::new(Listener::new(listener, ListenerKind::Calls));
         tracing::debug!(url = self.url, "handing weights on");

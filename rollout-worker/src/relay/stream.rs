@@ -51,7 +51,7 @@ impl Store {
                 let size = weight_size(*precision) as u64;
                 let first = usize::try_from(from / size).ok()?;
                 let end = usize::try_from(until.div_ceil(size)).ok()?;
-                let bytes = Bytes::from(policy_to_le(weights.slab.get(first..end)?, *precision));
+                let bytes = Bytes::from(policy_to_le(weights.params.get(first..end)?, *precision));
                 let skip = usize::try_from(from % size).ok()?;
                 let length = usize::try_from(until - from).ok()?;
                 Some(bytes.slice(skip..skip + length))
@@ -109,7 +109,7 @@ impl CachedStream {
 
     /// Creates a complete entry from weights already in memory.
     pub fn from_weights(weights: Arc<PolicyVersion>, precision: Precision) -> Self {
-        let total = (weights.slab.len() * weight_size(precision)) as u64;
+        let total = (weights.params.len() * weight_size(precision)) as u64;
         let stream = Stream::Whole(weights.version);
         let digest = weights.digest.clone();
         let buffer = Buffer { store: Store::Weights(weights, precision), received: total, state: State::Complete };
@@ -255,17 +255,17 @@ mod tests {
     #[test]
     fn large_versions_without_a_directory_wait_for_their_weights() {
         let params: Vec<f32> = (0..700_001).map(|i| i as f32).collect();
-        let weights = Arc::new(PolicyVersion { version: 2, digest: params_digest(&params), slab: params });
-        let total = weights.slab.len() as u64 * 4;
+        let weights = Arc::new(PolicyVersion { version: 2, digest: params_digest(&params), params });
+        let total = weights.params.len() as u64 * 4;
         let buffer = Buffer { store: Store::Unbuffered, received: 0, state: State::Arriving };
         let cached = CachedStream::new(Stream::Whole(2), total, "", buffer);
         cached.add(&Bytes::from(vec![0; 2 << 20]));
         assert_eq!(cached.read(0), Read::Wait(2 << 20));
         cached.complete(Some((weights.clone(), Precision::F32)));
-        assert!(read_all(&cached) == f32_to_le(&weights.slab));
+        assert!(read_all(&cached) == f32_to_le(&weights.params));
         let Read::Data(odd) = CachedStream::from_weights(weights.clone(), Precision::F32).read(3) else {
             panic!("it is whole")
         };
-        assert!(odd == f32_to_le(&weights.slab)[3..3 + CHUNK as usize]);
+        assert!(odd == f32_to_le(&weights.params)[3..3 + CHUNK as usize]);
     }
 }

@@ -17,12 +17,9 @@ mod trial;
 mod versions;
 mod vllm;
 
-pub use crate::deprecated::sampler::*;
 pub use copies::Copies;
-pub(crate) use copies::WeightsCopy;
 pub use dialect::ServerKind;
 pub(crate) use frozen::FrozenFiles;
-#[doc(hidden)]
 pub use needs::ContextLength;
 pub use needs::Needs;
 pub use program::Program;
@@ -109,7 +106,7 @@ impl Sampler {
         match self {
             Self::Own(engine) => {
                 let requests: Vec<GenRequest> = batch.into_iter().map(|sample| sample.request).collect();
-                let samples = engine.generate(&weights.slab, &requests, cancel)?;
+                let samples = engine.generate(&weights.params, &requests, cancel)?;
                 Ok(samples.into_iter().map(Ok).collect())
             }
             Self::Served(served) => {
@@ -135,7 +132,7 @@ impl Sampler {
         let Self::Own(engine) = self else {
             return Err(EngineError::Request("a server does not tell how certain its model is".into()).into());
         };
-        let scores = engine.score(&weights.slab, std::slice::from_ref(pack), policy)?;
+        let scores = engine.score(&weights.params, std::slice::from_ref(pack), policy)?;
         Ok(scores.into_iter().flat_map(|s| s.certainty).collect())
     }
 }

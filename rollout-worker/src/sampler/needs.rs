@@ -26,10 +26,8 @@ pub struct Needs {
     /// The most responses that the worker asks for at once.
     pub sequences: usize,
     /// `None` leaves the context length to the server.
-    #[doc(hidden)]
     pub context: Option<ContextLength>,
     /// The directory that `{model}` stands for.
-    #[doc(hidden)]
     pub model_dir: Option<PathBuf>,
 }
 

@@ -105,7 +105,7 @@ impl Transfer {
         })?;
         let kind = if self.precision == Precision::Bf16 { BF16 } else { FLOAT };
         for entry in self.layout.entries() {
-            let values = &self.weights.slab[entry.range.clone()];
+            let values = &self.weights.params[entry.range.clone()];
             let address = upload(&mut group, &entry.name, &policy_to_le(values, self.precision))?;
             group.call(&entry.name, Instant::now(), |nccl, communicator, stream| {
                 // SAFETY: the buffer holds the tensor in this type, and is not touched until the stream is idle.

@@ -54,7 +54,7 @@ impl VersionFiles {
         Some(stored.copy.clone())
     }
 
-    /// Fetches a version to disk; the result's `slab` is empty.
+    /// Fetches a version to disk; the result's `params` is empty.
     /// The files remain until the first fetch after the result is dropped.
     pub async fn fetch(
         &self,

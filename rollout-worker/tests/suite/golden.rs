@@ -56,7 +56,7 @@ fn work(golden: &Value, lease: &Value, prompt_index: u32) -> LeasedPrompt {
 fn answers(config: RunConfig, work: &[LeasedPrompt]) -> Vec<v1::GroupMsg> {
     let checkpoint = checkpoint();
     let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
-    let weights = PolicyVersion { version: 0, slab: checkpoint.load_weights().unwrap(), digest: String::new() };
+    let weights = PolicyVersion { version: 0, params: checkpoint.load_weights().unwrap(), digest: String::new() };
     let group = |answer| match answer {
         Generated::Group(group) => group,
         other => panic!("{other:?}"),

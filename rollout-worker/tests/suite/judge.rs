@@ -29,7 +29,7 @@ fn groups(kind: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> 
     let checkpoint = Arc::new(Checkpoint::open(&assets.join("model")).unwrap());
     let data = Dataset::open(&assets.join("data/unlabelled.parquet"), &OpenOptions::from(&config.data)).unwrap();
     let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 2).unwrap();
-    let weights = PolicyVersion { version: 0, slab: checkpoint.load_weights().unwrap(), digest: String::new() };
+    let weights = PolicyVersion { version: 0, params: checkpoint.load_weights().unwrap(), digest: String::new() };
     let work = rows.iter().map(|&row| {
         let record = data.get(row).unwrap();
         let grant = v1::LeaseGrant {
@@ -40,7 +40,7 @@ fn groups(kind: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> 
             samples: (0..SAMPLES).map(|sample| v1::SampleSpec { sample, view: 0 }).collect(),
             ..v1::LeaseGrant::default()
         };
-        LeasedPrompt { grant, images: record.images.iter().map(|image| image.bytes.clone()).collect() }
+        LeasedPrompt { grant, images: record.images.iter().map(|image| image.load().unwrap()).collect() }
     });
     let work: Vec<LeasedPrompt> = work.collect();
     let generator = Generator::new(checkpoint, Arc::new(config), engine);

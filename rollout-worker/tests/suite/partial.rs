@@ -21,7 +21,7 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
     let mut params = model.load_weights().unwrap();
     let last = model.layout.get("model.norm.weight").unwrap();
     params[last.range.clone()].iter_mut().for_each(|w| *w *= 0.1 * (1 + version) as f32);
-    Arc::new(PolicyVersion { version, slab: params, digest: format!("v{version}") })
+    Arc::new(PolicyVersion { version, params, digest: format!("v{version}") })
 }
 
 struct LeaseTerms {
@@ -73,7 +73,8 @@ fn authors(answer: &Generated) -> Vec<Vec<u64>> {
     let prompt = model.processor.encode_prompt(QUESTION, &[]).unwrap();
     let policy = PolicyDist { forbidden: model.processor.forbidden_tokens(), ..PolicyDist::unmasked() };
     let pack = [Pack { prompt: &prompt, completions: group.completions.iter().map(|c| &c.tokens[..]).collect() }];
-    let scores = [0, 1].map(|version| engine.score(&weights(version).slab, &pack, &policy).unwrap().remove(0).logprobs);
+    let scores =
+        [0, 1].map(|version| engine.score(&weights(version).params, &pack, &policy).unwrap().remove(0).logprobs);
     let of = |(i, c): (usize, &v1::CompletionMsg)| {
         let by =
             |t: usize| c.spans.iter().rfind(|span| span.start as usize <= t).map_or(group.version, |span| span.version);

@@ -36,7 +36,7 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
     let mut work = [lease(0, "img_56x56.png"), lease(1, "img_84x56.png"), lease(2, "img_56x56.png")];
     work[2].grant.candidates.clear();
     let config = quorum_core::config::load(None, &["preset=digits".into()]).unwrap();
-    let weights = Arc::new(PolicyVersion { version: 0, slab: params.clone(), digest: String::new() });
+    let weights = Arc::new(PolicyVersion { version: 0, params: params.clone(), digest: String::new() });
     let answers = Generator::new(model.clone(), Arc::new(config), engine.clone()).answer(&weights, &work, &|| false);
 
     let vocabulary = model.config.text.vocab_size;

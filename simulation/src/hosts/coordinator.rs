@@ -7,16 +7,16 @@ use crate::world::{work, world};
 use anyhow::{bail, ensure};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorum_cluster::network::bind;
-use quorum_coordinator::ledger::{Ledger, Recovery, recover};
-use quorum_coordinator::questions::inputs::{Model, RunInputs};
-use quorum_coordinator::questions::vocabulary::Vocabulary;
-use quorum_coordinator::run::{Parts, RunEnd, start};
-use quorum_coordinator::rundir::{CONFIG, LEDGER, RunDir};
-use quorum_coordinator::service::{Shared, Sockets, serve};
-use quorum_coordinator::weights::WeightStore;
 use quorum_core::config;
 use quorum_data::record::{ImageBytes, Record};
 use quorum_data::{Dataset, OpenOptions};
+use quorum_labels::inputs::{Model, RunInputs};
+use quorum_labels::vocabulary::Vocabulary;
+use quorum_server::run::{Parts, RunEnd, start};
+use quorum_server::service::{Shared, Sockets, serve};
+use quorum_server::weights::WeightStore;
+use quorum_store::ledger::{Ledger, Recovery, recover};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
 use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
@@ -48,7 +48,7 @@ fn run_inputs(scenario: &Scenario, dir: &Path) -> anyhow::Result<RunInputs> {
     let mut config = config::load(None, &scenario.settings)?;
     config.run.dir = dir.join("run").display().to_string();
     let vocabulary = Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() });
-    let model = Model { slab_bytes: 4 * WEIGHTS as u64, vocabulary, ..Model::default() };
+    let model = Model { weights_bytes: 4 * WEIGHTS as u64, vocabulary, ..Model::default() };
     let data = |name: &str| Dataset::open(&dir.join(name), &OpenOptions::default());
     let toml = config::to_toml(&config)?;
     Ok(RunInputs::new(config, toml, data("train.parquet")?, Some(data("test.parquet")?), model))
@@ -64,7 +64,7 @@ pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
     let epoch = recovery.recovered.epoch;
     let weights = WeightStore::new(inputs.config.rollout.max_lag);
     let run = start(Parts {
-        material: inputs.clone(),
+        inputs: inputs.clone(),
         ledger,
         dir,
         weights: weights.clone(),
@@ -74,11 +74,11 @@ pub async fn run(scenario: &Scenario, dir: &Path) -> anyhow::Result<()> {
         epoch,
         children: Default::default(),
     });
-    let shared = Shared { run, material: inputs, reader: None, payer: None, weights, run_id, epoch };
+    let shared = Shared { run, inputs, reader: None, reward_program: None, weights, run_id, epoch };
     let listen = |port| bind((Host::Coordinator.address(), port).into());
     let sockets = Sockets { grpc: listen(GRPC).await?, http: listen(GRPC + 1).await? };
     let page = PrometheusBuilder::new().build_recorder().handle();
-    let _server = serve(sockets, &shared.material.config.cluster, &shared, page)?;
+    let _server = serve(sockets, &shared.inputs.config.cluster, &shared, page)?;
     match shared.run.ended().await {
         RunEnd::Complete => world(|w| w.history.complete = !w.dead.contains(&Host::Coordinator.address())),
         end => bail!("the run ends as {end:?}"),

@@ -96,7 +96,7 @@ impl<'a> Learner<'a> {
         let checkpoints = Path::new(&start.run_dir).join("checkpoints");
         if !start.checkpoint.is_empty() {
             weights.clear();
-            f32_from_le(&std::fs::read(checkpoints.join(&start.checkpoint).join("slab"))?, &mut weights);
+            f32_from_le(&std::fs::read(checkpoints.join(&start.checkpoint).join("params"))?, &mut weights);
         }
         let mut learner = Self { session, carries_on, checkpoints, step, weights: Vec::new(), published_in: 0 };
         learner.hold(step, weights);
@@ -123,7 +123,7 @@ impl<'a> Learner<'a> {
         let checkpoint = if saves { checkpoint::name_of(self.step) } else { String::new() };
         if saves {
             std::fs::create_dir_all(self.checkpoints.join(&checkpoint))?;
-            std::fs::write(self.checkpoints.join(&checkpoint).join("slab"), f32_to_le(&self.weights))?;
+            std::fs::write(self.checkpoints.join(&checkpoint).join("params"), f32_to_le(&self.weights))?;
         }
         self.publish().await?;
 

@@ -61,7 +61,7 @@ fn joining(role: Role, name: &str) -> JoinOptions {
         relay_address: String::new(),
         rank: 0,
         world: 1,
-        patience: TIMEOUT,
+        timeout: TIMEOUT,
         reconnect_timeout: TIMEOUT,
     }
 }

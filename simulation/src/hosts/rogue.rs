@@ -69,7 +69,9 @@ async fn misbehave() -> anyhow::Result<()> {
     let lease_id = lease.lease_id;
     let fence = lease.fence;
     let submission = v1::SubmitRequest { caller, lease_id, fence, group: Some(group), ..Default::default() };
-    if link.call("Submit", CALL, link.rollout().submit(submission)).await?.outcome() == SubmitOutcome::Accepted {
+    let batch = v1::SubmitBatchRequest { submissions: vec![submission] };
+    let replies = link.call("SubmitBatch", CALL, link.rollout().submit_batch(batch)).await?.replies;
+    if replies.iter().any(|reply| reply.outcome() == SubmitOutcome::Accepted) {
         let invariant = match misdeed {
             Misdeed::SampleMissing => 2,
             Misdeed::OtherVersion => 3,

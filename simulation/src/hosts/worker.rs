@@ -56,8 +56,8 @@ async fn engine(host: Host, mut jobs: Receiver<Job>, config: Arc<RunConfig>) {
         for task in tasks {
             work(host, each).await;
             let grant = &task.leased.grant;
-            world(|w| w.history.check(|history| history.leased(grant, &weights.slab)));
-            let answer = match sample(&weights.slab, grant, &config) {
+            world(|w| w.history.check(|history| history.leased(grant, &weights.params)));
+            let answer = match sample(&weights.params, grant, &config) {
                 _ if task.is_unwanted() => Generated::Cancelled,
                 Ok(group) => Generated::Group(group),
                 Err(error) => Generated::Lost(error.to_string()),

@@ -3,7 +3,7 @@
 import select
 import subprocess
 
-from .waiting import PATIENCE
+from .waiting import TIMEOUT
 
 
 class Namespace:
@@ -26,17 +26,17 @@ class Namespace:
         """Runs shell lines in this namespace's network, and returns their output."""
         script = "\n".join(lines)
         command = self.enter("sh", "-ec", script)
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
         assert done.returncode == 0, f"{script}\n{done.stderr}"
         return done.stdout
 
     def close(self) -> None:
-        self._holder.communicate(timeout=PATIENCE)
+        self._holder.communicate(timeout=TIMEOUT)
 
 
 def await_line(process: subprocess.Popen[bytes], what: str) -> None:
     """Waits for the line with which a helper process says that it is ready."""
     assert process.stdout
-    readable, _, _ = select.select([process.stdout], [], [], PATIENCE)
+    readable, _, _ = select.select([process.stdout], [], [], TIMEOUT)
     line = process.stdout.readline() if readable else b""
     assert line, f"could not set up {what}"

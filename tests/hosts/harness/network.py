@@ -8,7 +8,7 @@ from pathlib import Path
 
 from .host import Host
 from .namespace import Namespace, await_line
-from .waiting import PATIENCE
+from .waiting import TIMEOUT
 
 SUBNET = "10.0.0.0/24"
 
@@ -84,7 +84,7 @@ class Network:
         one_way_seconds = round_trip_seconds / 2
         command = self._switch.enter(sys.executable, program, f"{port}-near", f"{port}-far", str(one_way_seconds))
         line = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
-        self._cleanup.callback(line.communicate, timeout=PATIENCE)
+        self._cleanup.callback(line.communicate, timeout=TIMEOUT)
         await_line(line, "a delay, which needs /dev/net/tun")
         self._switch.configure(
             f"ip link add {port}-site up type bridge",

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 
-from .waiting import PATIENCE, Found, wait_for
+from .waiting import TIMEOUT, Found, wait_for
 
 ESCAPE_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 # Rows and columns. Join lines are wider, so wrapping would break them.
@@ -49,18 +49,18 @@ class Process:
         """Stays true until all of the output has been read."""
         return self._child.poll() is None or self._reader.is_alive()
 
-    def wait(self, seconds: float = PATIENCE) -> int:
+    def wait(self, seconds: float = TIMEOUT) -> int:
         """Returns the exit status."""
         wait_for(f"the end of {self.title}", lambda: not self.is_running(), seconds, pause=0.02)
         return self._child.returncode
 
-    def finish(self, seconds: float = PATIENCE) -> str:
+    def finish(self, seconds: float = TIMEOUT) -> str:
         """Returns the output, and fails unless the command succeeds."""
         status = self.wait(seconds)
         assert status == 0, f"{self.title} exited with {status}:\n{self.output[-3000:]}"
         return self.output
 
-    def run_until(self, what: str, look: Callable[[], Found | None], seconds: float = PATIENCE) -> Found:
+    def run_until(self, what: str, look: Callable[[], Found | None], seconds: float = TIMEOUT) -> Found:
         """Like `wait_for`, but fails as soon as the command has ended."""
 
         def look_while_running() -> Found | None:
@@ -71,7 +71,7 @@ class Process:
 
         return wait_for(what, look_while_running, seconds)
 
-    def expect(self, pattern: str, seconds: float = PATIENCE) -> re.Match[str]:
+    def expect(self, pattern: str, seconds: float = TIMEOUT) -> re.Match[str]:
         """Waits until the output matches a regular expression."""
         return self.run_until(f"the output {pattern!r}", lambda: re.search(pattern, self.output), seconds)
 

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from typing import TypeVar
 
 # Seconds for whatever has no limit of its own. It only ends a test that hangs, so it is generous.
-PATIENCE = 240.0
+TIMEOUT = 240.0
 
 Found = TypeVar("Found")
 
 
-def wait_for(what: str, look: Callable[[], Found | None], seconds: float = PATIENCE, pause: float = 0.05) -> Found:
+def wait_for(what: str, look: Callable[[], Found | None], seconds: float = TIMEOUT, pause: float = 0.05) -> Found:
     """Calls `look` until its result is true, and returns that result."""
     deadline = time.monotonic() + seconds
     while True:

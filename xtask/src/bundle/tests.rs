@@ -82,7 +82,7 @@ fn parts_have_the_labels_they_should_have() {
     for record in open(&out, "warmup.parquet").records() {
         let boxed = format!("\\boxed{{{}}}", record.answer.as_deref().unwrap());
         assert!(record.response.as_deref().unwrap().ends_with(&boxed));
-        let picture = decode(&record.images[0].bytes, &Limits::default()).unwrap();
+        let picture = decode(&record.images[0].load().unwrap(), &Limits::default()).unwrap();
         assert_eq!(picture.dimensions(), (56, 56));
         assert!(picture.pixels().any(|p| p.0[0] > 60));
     }

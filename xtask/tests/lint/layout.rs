@@ -48,7 +48,7 @@ fn folders_use_each_other_in_one_direction() {
             }
         }
         let names = std::fs::read_dir(&src).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let listed = |name: &str| folders.contains(&name) || ["lib.rs", "main.rs", "deprecated.rs"].contains(&name);
+        let listed = |name: &str| folders.contains(&name) || ["lib.rs", "main.rs"].contains(&name);
         wrong.extend(names.filter(|name| !listed(name)).map(|name| format!("{name} is in no listed folder")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use syn::visit::Visit;
 
-/// Aliases of released names, and types that replace others of their name under another processor or feature.
-const REPEATS_NAMES: [&str; 4] = ["deprecated.rs", "resize/no_wide.rs", "micro/neon.rs", "mirror/upload.rs"];
+/// Types that replace others of their name under another processor or feature.
+const REPEATS_NAMES: [&str; 3] = ["resize/no_wide.rs", "micro/neon.rs", "mirror/upload.rs"];
 
 fn find_sources(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();

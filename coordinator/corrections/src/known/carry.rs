@@ -93,7 +93,6 @@ pub(super) fn warn_of_lost_fields(labels: &[KnownLabel], rows: &RowIndex) -> Opt
 }
 
 /// The labels that no longer fit their fields, and a warning of them.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Misfits {
     pub labels: Vec<KnownLabel>,
@@ -102,7 +101,6 @@ pub struct Misfits {
 
 /// Writes each label as its field now has it, and takes out those that are no value of the field. Earlier decisions on
 /// such a cell go too, since the person has replaced them.
-#[doc(hidden)]
 pub fn take_misfits(inputs: &RunInputs, rows: &RowIndex, labels: &mut Vec<KnownLabel>) -> Misfits {
     let Some(schema) = inputs.train().schema() else { return Misfits::default() };
     let mut reasons = HashMap::new();

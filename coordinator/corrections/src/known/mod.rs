@@ -14,7 +14,6 @@ mod wording;
 pub use super::decisions::last_decisions;
 pub use carry::{Misfits, take_misfits};
 pub use notes::{answers_again, implies_teacher_run, new_answers, unused};
-#[doc(hidden)]
 pub use reviews::{adapt, find_labels_to_keep};
 pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
 pub use tables::MODEL_LABELLED;
@@ -95,10 +94,6 @@ pub fn attach(inputs: &mut RunInputs) -> Result<Attached, PrepareError> {
         attached.writes.extend(replaced::record_looks(inputs)?);
     }
     Ok(attached)
-}
-
-quorum_core::renamed! {
-    fn check_for_slips(inputs: &RunInputs, voters: &[Ballots]) -> Result<(), PrepareError> = check_for_typos;
 }
 
 /// Without a list, a typo in the known labels shows only beside the voters' answers, so this checks them again.
@@ -238,7 +233,6 @@ fn read_table(inputs: &RunInputs, source: &str) -> Result<Found, String> {
 }
 
 /// Gives a resumed run the labels that it began with. Returns notes on those that came since.
-#[doc(hidden)]
 pub fn resume(inputs: &mut RunInputs, dir: &Path, history: &History) -> Result<Vec<String>, PrepareError> {
     reviewed::restore(dir, history, inputs)?;
     let answers = |labels: &[KnownLabel]| {

@@ -48,7 +48,6 @@ pub fn labels_to_keep(dir: &Path) -> Result<Option<PathBuf>, PrepareError> {
 }
 
 /// As [`labels_to_keep`], but a table that still exists stands in for its labels only if it `may_stand_in`.
-#[doc(hidden)]
 pub fn find_labels_to_keep(
     dir: &Path,
     may_stand_in: impl Fn(&String) -> bool,
@@ -91,7 +90,6 @@ fn open_or_warn(run: &StoredRun, notes: &mut Vec<String>) -> Option<LabelsFile> 
 
 impl StoredRun {
     /// The earlier wordings of its question.
-    #[doc(hidden)]
     pub fn wordings(&self) -> Result<Vec<String>, PrepareError> {
         Ok(self.json(WORDINGS)?.unwrap_or_default())
     }

@@ -71,7 +71,6 @@ pub struct Revisions {
     #[serde(default)]
     pub has_runner_up: bool,
     /// Why the data's other rows were skipped when the file was written.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
 }
@@ -96,7 +95,6 @@ impl Revisions {
     }
 
     /// Whether the file has a line for each of these rows and for no other, as of its last update.
-    #[doc(hidden)]
     pub fn has_rows(&self, rows: &RowIndex) -> bool {
         let written = self.all.get(self.published).into_iter().flat_map(|revision| revision.cells.keys());
         let found = BTreeSet::from_iter(written.map(|&row| rows.find(&self.rows[row]).map(|key| key.row)));
@@ -116,7 +114,6 @@ impl Revisions {
     }
 
     /// As [`Self::push`], without holding the lines twice.
-    #[doc(hidden)]
     pub fn push_each(&mut self, credit: String, lines: impl ExactSizeIterator<Item = (RowKey, Cells)>) {
         // The index of each key, sorted by its row's number.
         let mut indices = BTreeSet::from_iter(self.rows.iter().map(|key| key.row).zip(0..));

@@ -36,7 +36,7 @@ impl LabelsFile {
         edits: &Edits,
     ) -> Result<(), PrepareError> {
         let list = &inputs.config.data;
-        let answers: HashMap<_, _> = labelled.lessons.iter().map(|(row, answer)| (*row, answer)).collect();
+        let answers: HashMap<_, _> = labelled.labels.iter().map(|(row, answer)| (*row, answer)).collect();
         let known = last_decisions(known);
         let unrenamed = self.lines().filter_map(|line| rows.find(line.key).filter(|now| now.has_names_of(line.key)));
         let mut has_line: HashSet<u64> = unrenamed.map(|now| now.row).collect();

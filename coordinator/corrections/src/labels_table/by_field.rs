@@ -31,21 +31,18 @@ pub fn field_columns(schema: &Schema) -> Vec<Column> {
 }
 
 /// The name of the column with a field's runner-up. A list has none, and a field may have taken the name.
-#[doc(hidden)]
 pub fn name_runner_up_column(schema: &Schema, field: &SchemaField) -> Option<String> {
     let name = format!("{}_runner_up", field.name);
     (field.tags().is_empty() && field.items().is_none() && !schema.has_field(&name)).then_some(name)
 }
 
 /// The columns of all runner-ups, which follow [`field_columns`] if a file has them.
-#[doc(hidden)]
 pub fn runner_up_columns(schema: &Schema) -> Vec<Column> {
     let names = schema.fields.iter().filter_map(|field| name_runner_up_column(schema, field));
     names.map(|name| Column { name, column_type: ColumnType::Text }).collect()
 }
 
 /// A runner-up as its column shows it. A blank there means that there is none.
-#[doc(hidden)]
 pub fn show_runner_up(field: &SchemaField, label: &str) -> String {
     if label == ABSENT { "absent".to_owned() } else { field.show_label(label) }
 }

@@ -15,7 +15,6 @@ const BATCH_KEY: &str = "custom_id";
 const LONGEST_NAME: usize = 1024;
 
 /// The keys of each line of a file.
-#[doc(hidden)]
 pub struct FoundKeys {
     pub keys: Vec<RowKeys>,
     /// Says which column names the files, if it has none of the usual names.
@@ -35,7 +34,6 @@ struct Candidate {
 ///
 /// # Errors
 /// The file cannot be read, no column names its rows, or two columns name different ones.
-#[doc(hidden)]
 pub fn find_keys(path: &Path, data: &Dataset, answers: &[String]) -> Result<FoundKeys, String> {
     let is_answer = |column: &str| answers.iter().any(|name| fold_column_name(name) == fold_column_name(column));
     let usual = read_keys_beside(path, is_answer);

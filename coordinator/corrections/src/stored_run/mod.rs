@@ -28,7 +28,6 @@ pub struct StoredRun {
     pub history: History,
     /// The settings that it began with.
     pub config: RunConfig,
-    #[doc(hidden)]
     pub rows: RowIndex,
     /// Whether the content of its rows is certain. An older run whose data has changed knows them only by name.
     pub is_exact: bool,
@@ -44,7 +43,6 @@ impl StoredRun {
         Self::from_history(dir, Ledger::inspect(&dir.join(LEDGER))?, data)
     }
 
-    #[doc(hidden)]
     pub fn from_history(dir: &Path, history: History, data: &Dataset) -> Result<Self, PrepareError> {
         let no_run = || PrepareError::Unfit(format!("{} holds no run", shell::path(dir)));
         let config = config::from_toml(history.meta.get("config").ok_or_else(no_run)?, "its ledger")?;
@@ -70,7 +68,6 @@ impl StoredRun {
     }
 
     /// The version of the teacher that gave its newest pseudo-labels.
-    #[doc(hidden)]
     pub fn newest_teacher(&self) -> Option<u64> {
         let purpose = self.pseudo_label_purpose();
         self.history.evals.iter().filter(|row| row.purpose == purpose).map(|row| row.version).max()
@@ -85,7 +82,6 @@ impl StoredRun {
     }
 
     /// Its newest pseudo-labels.
-    #[doc(hidden)]
     pub fn pooled(&self) -> Result<Answers, PrepareError> {
         self.answers(self.pseudo_label_purpose())
     }

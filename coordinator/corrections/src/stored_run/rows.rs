@@ -28,7 +28,6 @@ impl RowKey {
         data.records().iter().map(|record| Self::new(data, record)).collect()
     }
 
-    #[doc(hidden)]
     pub fn new(data: &Dataset, record: &Record) -> Self {
         Self {
             row: record.row,
@@ -42,12 +41,10 @@ impl RowKey {
     }
 
     /// What messages call the row.
-    #[doc(hidden)]
     pub fn name(&self) -> String {
         self.image.clone().or_else(|| self.id.clone()).unwrap_or_else(|| format!("row {}", self.row))
     }
 
-    #[doc(hidden)]
     pub fn has_names_of(&self, other: &Self) -> bool {
         self.id == other.id && self.image == other.image
     }
@@ -77,7 +74,6 @@ impl RowIndex {
     }
 
     /// Indexes the rows of `data`, also by the content that they had under earlier `wordings` of their question.
-    #[doc(hidden)]
     pub fn with_wordings(data: &Dataset, wordings: &[String]) -> Self {
         let mut index = Self::new(RowKey::list(data));
         for wording in wordings {
@@ -91,12 +87,10 @@ impl RowIndex {
     }
 
     /// In row order.
-    #[doc(hidden)]
     pub fn keys(&self) -> impl Iterator<Item = &RowKey> {
         self.keys.values()
     }
 
-    #[doc(hidden)]
     pub fn by_row(&self, row: u64) -> Option<&RowKey> {
         self.keys.get(&row)
     }

@@ -39,7 +39,6 @@ impl ModelFiles {
     ///
     /// # Errors
     /// They cannot be read.
-    #[doc(hidden)]
     pub fn hash_cached(dir: &Path, checkpoint: &Checkpoint, cache: &CacheSection) -> Result<Self, PrepareError> {
         let digest = hash_model_with(dir, checkpoint, &Default::default(), &Memo::new(cache))?;
         Ok(Self { dir: dir.into(), digest })

@@ -7,7 +7,6 @@
 //! There is a result only once the whole sample is judged. Each larger sample widens the interval a little, so that
 //! trying again cannot turn chance into a gain.
 
-#[doc(hidden)]
 pub mod by_image;
 #[cfg(test)]
 mod simulation;

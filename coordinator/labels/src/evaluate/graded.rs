@@ -39,21 +39,17 @@ pub struct Graded {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid: Option<u32>,
     /// For a list. Accuracies count these in place of `correct` and `vote_correct`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub f1: Option<ListScores>,
     /// With the greedy response: the question's test set, if there are several.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<String>,
     /// With the greedy response of a run that trains, as far as `checkpoint.texts_mb` has room.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub texts: Option<Box<Texts>>,
 }
 
 /// What a person needs to read in order to follow a grade.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Texts {
     pub question: String,
@@ -64,7 +60,6 @@ pub struct Texts {
 }
 
 /// The F1 of each sample's list, and that of their vote.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ListScores {
     pub samples: Vec<f64>,

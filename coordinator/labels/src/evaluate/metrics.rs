@@ -2,12 +2,10 @@
 
 use crate::interval::{DIFFERENCE, SCORE, interval};
 use quorum_core::health::Probe;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 /// One version's evaluation metrics. Ratios are in 0..=1, with 95 % intervals over rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub struct EvalMetrics {
     pub greedy: f64,
     pub mean: f64,
@@ -86,7 +84,6 @@ impl std::fmt::Display for Gain {
 
 /// The change in each metric between two versions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub struct Gains {
     pub greedy: Gain,
     pub mean: Gain,
@@ -122,40 +119,3 @@ pub fn mean_with_interval(values: &[f64]) -> (f64, [f64; 2]) {
     let range = if values.iter().any(|value| *value < 0.0) { DIFFERENCE } else { SCORE };
     (average(values), interval(values, range.map(|end| end * largest)))
 }
-
-/// The `*_cool` fields have a second name, `*_t03`, which scripts read. Both are written, and either or both are read.
-const ALIASES: [(&str, &str); 3] =
-    [("mean_cool", "mean_t03"), ("mean_cool_interval", "mean_t03_interval"), ("correct_cool", "correct_t03")];
-
-/// Adds the missing name of each aliased field in `value`.
-pub(super) fn with_aliases(mut value: Value) -> Value {
-    for (name, alias) in ALIASES {
-        if let Some(field) = value.get(name).or_else(|| value.get(alias)).cloned() {
-            value[name] = field.clone();
-            value[alias] = field;
-        }
-    }
-    value
-}
-
-/// Wraps the functions that `#[serde(remote = "Self")]` derives.
-/// `#[serde(alias)]` would refuse an object with both names.
-macro_rules! aliased {
-    ($type:ty) => {
-        impl Serialize for $type {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                let value = Self::serialize(self, serde_json::value::Serializer).map_err(ser::Error::custom)?;
-                with_aliases(value).serialize(serializer)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $type {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                Self::deserialize(with_aliases(Value::deserialize(deserializer)?)).map_err(de::Error::custom)
-            }
-        }
-    };
-}
-
-aliased!(EvalMetrics);
-aliased!(Gains);

@@ -3,13 +3,12 @@
 mod graded;
 mod metrics;
 
-pub use crate::deprecated::evaluate::*;
 pub(crate) use graded::evaluation_rule;
 pub use graded::{FieldGrade, Graded, ListScores, Texts};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
 
 use crate::interval::{SCORE, interval};
-use metrics::{ratio, with_aliases};
+use metrics::ratio;
 use quorum_core::task::TaskKind;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -96,7 +95,6 @@ impl QuestionResults {
                 "pass": f1.samples.iter().copied().fold(0.0, f64::max),
             });
         }
-        let mut line = with_aliases(line);
         let whole = self.result(TaskKind::EvalGreedy);
         if let Some(set) = whole.and_then(|graded| graded.set.as_deref()) {
             line["set"] = set.into();
@@ -271,7 +269,6 @@ pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u3
 }
 
 /// The trained step with the highest greedy accuracy.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct BestStep {
     pub step: u64,

@@ -28,7 +28,6 @@ mod task_answers;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::forgetting::*;
 pub use task_answers::TaskAnswers;
 
 use crate::general::Reply;

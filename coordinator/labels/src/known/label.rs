@@ -131,7 +131,6 @@ impl KnownLabel {
     }
 
     /// Records what it needs to follow its field into another schema.
-    #[doc(hidden)]
     pub fn set_field(&mut self, question: &FieldQuestion) {
         self.field = Some(question.name());
         let shown = self.answer.as_deref().map(|answer| question.field.show_label(answer));

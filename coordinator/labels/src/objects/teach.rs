@@ -138,7 +138,6 @@ impl RunInputs {
     }
 
     /// The tokens of each object that is to be taught and exceeds the response limit.
-    #[doc(hidden)]
     pub fn measure_overlong_objects(&self) -> Vec<usize> {
         let Some(schema) = self.schema().filter(|_| self.supervised()) else { return Vec::new() };
         let measure = |image| self.measure_if_overlong(schema, &self.find_target(schema, 0, image)?);
@@ -146,7 +145,6 @@ impl RunInputs {
     }
 
     /// The same for labels of the cells that the run has not taken up yet.
-    #[doc(hidden)]
     pub fn measure_overlong_labels(&self, labels: &[(u64, TeacherAnswer)]) -> Vec<usize> {
         let Some(schema) = self.schema() else { return Vec::new() };
         let by_cell: HashMap<u64, &TeacherAnswer> = labels.iter().map(|(cell, label)| (*cell, label)).collect();

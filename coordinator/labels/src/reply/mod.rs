@@ -46,7 +46,6 @@ pub fn find_object(reply: &str) -> Result<Map<String, Value>, String> {
 ///
 /// # Errors
 /// As for [`find_object`].
-#[doc(hidden)]
 pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> {
     if !schema.reads_whole_values() {
         let object = find_object(reply)?;

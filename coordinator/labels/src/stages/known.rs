@@ -59,8 +59,8 @@ impl KnownStage {
     }
 
     /// Counts the labels of a person's that no response gives.
-    pub fn count_unused(&mut self, lessons: &[(u64, TeacherAnswer)]) {
-        let by_person = lessons.iter().map(|(_, label)| label).filter(|label| label.is_by_person());
+    pub fn count_unused(&mut self, labels: &[(u64, TeacherAnswer)]) {
+        let by_person = labels.iter().map(|(_, label)| label).filter(|label| label.is_by_person());
         self.summary.unused += by_person.filter(|label| label.answer().is_some() && !label.is_trained_on()).count();
     }
 

@@ -13,7 +13,7 @@ pub(super) struct Target<'a> {
     pub usual: Option<&'a Response>,
 }
 
-/// The response that gives the majority of `vote`. One that is not `paid` is stored only for display.
+/// The response that gives the majority of `vote`. One that is not rewarded is stored only for display.
 ///
 /// # Errors
 /// The label cannot be tokenised.
@@ -34,10 +34,10 @@ pub(super) fn make_training_response(
         write_label(table.inputs, row, vote, target)?
     };
     let Some(mut response) = response else { return Ok(None) };
-    response.paid &= vote.outcome.has_winner();
+    response.is_rewarded &= vote.outcome.has_winner();
     // A voter or a person may write more than the model is allowed to.
     if target.known.is_some() || !row.ballots.is_empty() {
-        response.paid &= response.tokens.len() <= table.config.rollout.max_new_tokens as usize;
+        response.is_rewarded &= response.tokens.len() <= table.config.rollout.max_new_tokens as usize;
     }
     Ok(Some(response))
 }
@@ -49,17 +49,17 @@ fn choose_sampled(
     vote: &VoteRecord,
     target: &Target,
 ) -> Result<Option<Response>, NoSuchTask> {
-    let unrewarded = || row.stored.response.clone().map(|response| Response { paid: false, ..response });
+    let unrewarded = || row.stored.response.clone().map(|response| Response { is_rewarded: false, ..response });
     let Some(winner) = vote.winner() else { return Ok(unrewarded()) };
     // A bare answer can be reused for any image, but reasoning applies only to its own.
     if table.config.vote.extract.whole
         && let Some(bare) = find_bare_response(table.inputs, target)?
     {
         let sample = winner.samples.first().copied().unwrap_or(vote.pool());
-        return Ok(Some(Response { sample, paid: true, ..bare }));
+        return Ok(Some(Response { sample, is_rewarded: true, ..bare }));
     }
     match row.stored.whole_response_in(winner) {
-        Some(own) => Ok(Some(Response { paid: true, ..own.clone() })),
+        Some(own) => Ok(Some(Response { is_rewarded: true, ..own.clone() })),
         None => Ok(unrewarded()),
     }
 }
@@ -96,10 +96,10 @@ fn write_label(
     if let Some(text) = reasonings.find(|text| gives_label(text))
         && let Some(tokens) = inputs.tokenise_response(text)
     {
-        return Ok(Some(Response { sample: 0, tokens, text: text.clone(), paid: true, cut: false }));
+        return Ok(Some(Response { sample: 0, tokens, text: text.clone(), is_rewarded: true, cut: false }));
     }
 
     let spelled = inputs.spelled_response(label)?;
-    let paid = row.ballots.is_empty() || rule.extract.whole || gives_label(&spelled.text);
-    Ok(Some(Response { paid, ..spelled }))
+    let is_rewarded = row.ballots.is_empty() || rule.extract.whole || gives_label(&spelled.text);
+    Ok(Some(Response { is_rewarded, ..spelled }))
 }

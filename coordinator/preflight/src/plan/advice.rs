@@ -106,7 +106,6 @@ impl Job<'_> {
     }
 
     /// The same, with the recipe apart from the note.
-    #[doc(hidden)]
     pub fn advise(
         &self,
         request: &RunRequest,

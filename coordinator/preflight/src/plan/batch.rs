@@ -88,6 +88,6 @@ mod tests {
         // Versions 0, 2, 4, 6 and 7.
         assert_eq!((b.evaluations, b.evaluation_leases, b.teacher_leases), (5, 75, 0));
         let set = [&set[..], &["teacher.samples=4".into(), "teacher.every=5".into()]].concat();
-        assert_eq!(batch(&load(None, &set).unwrap(), 40, 5).teacher_leases, 40 + 20, "each question once a lesson");
+        assert_eq!(batch(&load(None, &set).unwrap(), 40, 5).teacher_leases, 40 + 20, "each question once a round");
     }
 }

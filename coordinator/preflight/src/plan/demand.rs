@@ -73,7 +73,7 @@ fn collect_sizes(workload: &Workload, cores: u64, workers: u64) -> Demand {
         eval_samples: if c.eval.enabled { u64::from(c.eval.samples.max(1)) } else { 0 },
         views: augmentations.into(),
         asked_views: u64::from(if t.votes() { augmentations.max(t.views) } else { augmentations }),
-        lesson_tokens: teacher_responses * u64::from(r.max_new_tokens),
+        teacher_tokens: teacher_responses * u64::from(r.max_new_tokens),
         prompts_per_lease: u64::from(c.cluster.prompts_per_lease.max(1)),
         max_new_tokens: u64::from(r.max_new_tokens),
         eval_tokens: if c.eval.enabled { u64::from(c.eval_tokens()) } else { 0 },

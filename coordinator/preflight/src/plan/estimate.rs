@@ -65,7 +65,7 @@ pub struct Demand {
     /// Augmentations per prompt that a worker samples from.
     pub asked_views: u64,
     /// Maximum tokens of teacher responses that the coordinator holds for self-training.
-    pub lesson_tokens: u64,
+    pub teacher_tokens: u64,
     pub prompts_per_lease: u64,
     pub max_new_tokens: u64,
     /// Longest response of an evaluation; 0 = there is none.

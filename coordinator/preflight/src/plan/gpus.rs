@@ -4,7 +4,6 @@
 use super::estimate::{Demand, F32, Remedy, tower_rows};
 use super::shapes::{Blocks, Shapes};
 use super::torch::{self, Turn};
-pub use crate::deprecated::gpus::*;
 use quorum_core::footprint;
 use quorum_server::launcher::Devices;
 use serde::Serialize;

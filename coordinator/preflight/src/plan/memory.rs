@@ -142,7 +142,7 @@ impl Processes {
 pub fn coordinator(s: &Shapes, d: &Demand) -> Footprint {
     // Frozen weights are streamed from the model's files and never held.
     let held = if d.spilled_bytes() > 0 { 0 } else { (VERSIONS + 1) * d.wire_bytes() };
-    let data = d.data_bytes + 2 * d.samples() + d.lesson_tokens * TEACHER_TOKEN_BYTES;
+    let data = d.data_bytes + 2 * d.samples() + d.teacher_tokens * TEACHER_TOKEN_BYTES;
     Footprint { weights: held, data, base: base(s) + SERVICES, ..Footprint::default() }
 }
 

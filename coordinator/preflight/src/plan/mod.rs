@@ -1,8 +1,6 @@
 //! `quorum plan`: estimates a run's resources and finds its errors in advance. Writes no files and opens no ports.
 
-#[doc(hidden)]
 pub mod advice;
-#[doc(hidden)]
 pub mod auto;
 mod batch;
 mod demand;
@@ -16,7 +14,6 @@ mod prompts;
 mod remedies;
 mod report;
 mod shapes;
-#[doc(hidden)]
 pub mod shortage;
 #[cfg(test)]
 mod tests;

@@ -43,7 +43,8 @@ pub struct Prompts {
     /// The model's context length.
     pub positions: u64,
     /// Records that a run will skip: unreadable ones, and measured ones that the model cannot take.
-    pub set_aside: u64,
+    #[serde(rename = "set_aside")]
+    pub skipped: u64,
     /// Measured records that the model cannot take.
     pub too_long: u64,
     /// The first skipped records, with file, row and reason.
@@ -95,7 +96,7 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
         image_tokens: spread(|l| l.prompt.image_tokens),
         patches: spread(|l| l.prompt.patches),
         positions: processor.max_positions() as u64,
-        set_aside: skipped,
+        skipped,
         too_long: skipped - data.skipped_count(),
         first,
     }

@@ -65,7 +65,7 @@ fn assume_best_case(demand: &Demand) -> Demand {
     Demand {
         max_new_tokens: demand.max_new_tokens.min(SHORT_ANSWER),
         eval_tokens: demand.eval_tokens.min(SHORT_ANSWER),
-        lesson_tokens: 0,
+        teacher_tokens: 0,
         prompts_per_lease: 1,
         worker_threads: 1,
         learner_threads: demand.learner_threads.min(busy_lanes),

@@ -145,8 +145,8 @@ fn prompts_text(out: &mut Sheet, p: &Prompts) {
     row("image tokens among them", &p.image_tokens);
     row("image patches", &p.patches);
     line(out, "model's positions", grouped(p.positions));
-    if p.set_aside > 0 {
-        line(out, "will be skipped", count(p.set_aside, "row"));
+    if p.skipped > 0 {
+        line(out, "will be skipped", count(p.skipped, "row"));
         list(out, "    ", &p.first);
     }
     let _ = writeln!(out);

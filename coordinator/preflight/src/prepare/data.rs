@@ -112,7 +112,6 @@ pub fn unlabelled_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
 ///
 /// # Errors
 /// The data cannot be read, or its cells would not fit into memory.
-#[doc(hidden)]
 pub fn open_unlabelled(config: &RunConfig, cell_bytes: u64) -> Result<Dataset, PrepareError> {
     schema::check(config)?;
     let questions = DataSection { answer_column: "none".into(), response_column: "none".into(), ..config.data.clone() };

@@ -174,7 +174,7 @@ fn build_model(checkpoint: Checkpoint, trainable_bytes: u64, frozen: Option<Froz
     };
     Model {
         side_files: checkpoint.side_files().clone(),
-        slab_bytes: trainable_bytes,
+        weights_bytes: trainable_bytes,
         frozen,
         processor: Some(checkpoint.processor),
         vocabulary: Some(vocabulary),

@@ -40,7 +40,7 @@ pub(super) fn can_fit_labels(inputs: &RunInputs) -> bool {
 /// # Errors
 /// The ballots give no labels, or the ledger cannot be written.
 pub async fn raise_limit(prepared: &Prepared) -> Result<Option<RunConfig>, PrepareError> {
-    let inputs = &prepared.material;
+    let inputs = &prepared.inputs;
     let has_begun = prepared.history.committed() > 0 || prepared.history.fusion().is_some();
     if has_begun || !may_raise_limit(inputs) {
         return Ok(None);
@@ -65,7 +65,7 @@ pub async fn raise_limit(prepared: &Prepared) -> Result<Option<RunConfig>, Prepa
 
 /// `None` if all labels fit.
 fn measure_longest_label(prepared: &Prepared) -> Result<Option<usize>, PrepareError> {
-    let inputs = &prepared.material;
+    let inputs = &prepared.inputs;
     if !inputs.config.imitates() {
         return Ok(inputs.measure_overlong_objects().into_iter().max());
     }
@@ -73,5 +73,5 @@ fn measure_longest_label(prepared: &Prepared) -> Result<Option<usize>, PrepareEr
     ballots.sort_by_key(|(row, _)| *row);
     let labelled = pooled_and_fused(inputs, &inputs.config, &ballots);
     let labelled = labelled.map_err(|error| PrepareError::Unfit(error.to_string()))?;
-    Ok(inputs.measure_overlong_labels(&labelled.lessons).into_iter().max())
+    Ok(inputs.measure_overlong_labels(&labelled.labels).into_iter().max())
 }

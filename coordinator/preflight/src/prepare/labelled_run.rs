@@ -39,14 +39,13 @@ pub fn save_with(
 }
 
 /// A run without steps that has not yet replaced the one in `run.dir`.
-#[doc(hidden)]
 pub struct RunDraft<'a> {
     inputs: &'a RunInputs,
     ledger: LedgerDraft,
 }
 
 impl<'a> RunDraft<'a> {
-    /// `answered` gives each row's number and the JSON of its ballots, in row order. `lessons` does the same for the
+    /// `answered` gives each row's number and the JSON of its ballots, in row order. `labels` does the same for the
     /// labels, if `labelled` has none. Only one row is in memory at a time.
     ///
     /// # Errors
@@ -54,7 +53,7 @@ impl<'a> RunDraft<'a> {
     pub fn write(
         inputs: &'a RunInputs,
         answered: impl Iterator<Item = io::Result<(u64, String)>>,
-        lessons: impl Iterator<Item = io::Result<(u64, String)>>,
+        labels: impl Iterator<Item = io::Result<(u64, String)>>,
         labelled: &Labelled,
         mut writes: Vec<Write>,
     ) -> Result<Self, PrepareError> {
@@ -62,7 +61,7 @@ impl<'a> RunDraft<'a> {
         writes.extend(make_first_writes(&new_run_id(dir), inputs, Vec::new())?);
         writes.push(Write::Meta { key: SAMPLE_ONLY, value: true.to_string() });
         writes.extend(pool_writes(0, labelled).map_err(|error| PrepareError::Unfit(error.to_string()))?);
-        let rows = to_writes(POOLED, lessons).chain(to_writes(TaskKind::Teach.name(), answered));
+        let rows = to_writes(POOLED, labels).chain(to_writes(TaskKind::Teach.name(), answered));
         let ledger = LedgerDraft::fill(&dir.join(LEDGER), writes.into_iter().map(Ok).chain(rows))?;
         Ok(Self { inputs, ledger })
     }
@@ -219,7 +218,7 @@ impl Reopened {
             // The review starts from the stored pseudo-labels, to which the rows that have gone still contribute.
             let mut review = self.review()?;
             review.decide(labels);
-            for (row, answer) in &mut labelled.lessons {
+            for (row, answer) in &mut labelled.labels {
                 answer.known = self.inputs.training_record(*row).and_then(|record| review.make_final_label(record));
             }
         }
@@ -238,8 +237,8 @@ impl Reopened {
         let removed = self.run.rows.keys().filter(|key| !kept.contains(&key.row));
         let mut added = Vec::from_iter(self.rows.keys().filter(|key| !self.shared.contains_key(&key.row)));
         // Rows that the run could not use look like new ones.
-        let set_aside = self.run.history.meta.get("set_aside").and_then(|rows| rows.parse().ok()).unwrap_or(0);
-        if added.len() as u64 + self.inputs.train().skipped_count() == set_aside {
+        let skipped = self.run.history.meta.get("set_aside").and_then(|rows| rows.parse().ok()).unwrap_or(0);
+        if added.len() as u64 + self.inputs.train().skipped_count() == skipped {
             added.clear();
         }
         let then = |key: &RowKey| self.run.rows.by_row(*self.shared.get(&key.row)?);

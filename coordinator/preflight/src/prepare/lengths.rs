@@ -24,7 +24,6 @@ impl Followed {
 }
 
 /// A record's prompt, with `text` as the user's turn.
-#[doc(hidden)]
 pub fn make_turns<'a>(record: &'a Record, text: &'a str) -> Turns<'a> {
     Turns { system: record.system.as_deref(), text, prefill: record.prefill.as_deref() }
 }

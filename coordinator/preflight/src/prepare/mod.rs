@@ -11,13 +11,11 @@ pub mod fit;
 pub mod general;
 mod identity;
 mod inputs;
-#[doc(hidden)]
 pub mod label_limit;
 pub mod labelled_run;
 pub mod lengths;
 mod model;
 pub(crate) mod notes;
-#[doc(hidden)]
 pub mod pixels;
 pub(crate) mod prompts;
 mod request;
@@ -25,7 +23,6 @@ pub mod resume;
 pub mod row_texts;
 mod sample;
 pub mod schema;
-#[doc(hidden)]
 pub mod served;
 mod start;
 mod teacher_run;

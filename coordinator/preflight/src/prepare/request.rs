@@ -25,10 +25,8 @@ pub struct RunRequest {
     pub resume: Option<PathBuf>,
     pub insecure: bool,
     /// Whether the template is the text of `--question`, which is meant to replace the data's questions.
-    #[doc(hidden)]
     pub has_fixed_question: bool,
     /// Whether an unset `data.max_pixels` is derived as soon as some rows are too long, as with `--device auto`.
-    #[doc(hidden)]
     pub fits_images: bool,
 }
 

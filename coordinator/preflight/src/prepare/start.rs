@@ -23,7 +23,7 @@ pub const MODEL_AS_GIVEN: &str = "model_as_given";
 
 /// A run that can start.
 pub struct Prepared {
-    pub material: Arc<RunInputs>,
+    pub inputs: Arc<RunInputs>,
     pub ledger: Ledger,
     pub dir: RunDir,
     pub recovery: Recovery,
@@ -40,11 +40,11 @@ impl Prepared {
     /// # Errors
     /// The ledger cannot be read.
     pub fn reopened(self) -> Result<Self, PrepareError> {
-        let Self { material: inputs, ledger, dir, run_id, notes, .. } = self;
+        let Self { inputs, ledger, dir, run_id, notes, .. } = self;
         drop(ledger);
         let (ledger, history) = Ledger::open(&dir.ledger())?;
         let recovery = recover(&history, supervised_per_step(&inputs.config))?;
-        Ok(Self { material: inputs, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
+        Ok(Self { inputs, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
     }
 }
 
@@ -66,7 +66,6 @@ pub async fn prepare_as(
 }
 
 /// As [`prepare_as`], but `check` may refuse the opened inputs before the run directory is made.
-#[doc(hidden)]
 pub async fn prepare_checked(
     sample_only: Option<SampleOnly>,
     request: &RunRequest,
@@ -149,7 +148,7 @@ pub async fn prepare_checked(
     let recovery = recover(&history, supervised_per_step(&inputs.config))?;
     align_files_with_ledger(&dir, &inputs, &history, &recovery)?;
     let epoch = history.epoch;
-    Ok(Prepared { material: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
+    Ok(Prepared { inputs: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
 }
 
 /// Refuses the directory of a new run if the run would replace or delete what another program has left there.

@@ -187,6 +187,6 @@ fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<T
     let best = most > 0.0 && amounts.get(response.sample as usize) == Some(&most);
     let tokens = inputs.own_tokens(response)?;
     let fits = tokens.len() <= config.rollout.max_new_tokens as usize;
-    let response = Response { tokens, paid: best && fits && !response.cut, ..response.clone() };
+    let response = Response { tokens, is_rewarded: best && fits && !response.cut, ..response.clone() };
     Some(TeacherAnswer { response: Some(response), ..TeacherAnswer::from_vote(vote) })
 }

@@ -41,7 +41,7 @@ pub(super) enum Op {
 
 /// The fixture's terms, with a teacher and with sampling ahead of training.
 fn terms_with_teacher(ranks: usize, max_lag: u64) -> Terms {
-    Terms { ranks: ranks as u32, max_lag, lessons: BTreeMap::from([(0, 3), (2, 1)]), ..terms() }
+    Terms { ranks: ranks as u32, max_lag, teacher_questions: BTreeMap::from([(0, 3), (2, 1)]), ..terms() }
 }
 
 /// The state machine, a ledger of durable results, and every lease granted so far.

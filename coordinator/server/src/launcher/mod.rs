@@ -11,12 +11,10 @@ mod probe;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::launcher::*;
 pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, LaunchSpec, check, plan};
 pub use plan::{check_run, check_workers, executable, plan_workers};
 pub use probe::CHECK;
-#[doc(hidden)]
 pub use probe::has_native_cuda;
 
 use child::Child;

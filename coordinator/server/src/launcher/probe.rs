@@ -22,7 +22,6 @@ pub(super) fn features(program: &Path) -> Result<Vec<String>, LaunchError> {
 }
 
 /// Whether Quorum's own engine can compute on this machine's first GPU.
-#[doc(hidden)]
 pub fn has_native_cuda() -> bool {
     super::executable("rollout-worker").and_then(|worker| computes_on(&worker, "cuda:0")).is_ok()
 }

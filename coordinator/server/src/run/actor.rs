@@ -41,7 +41,7 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 /// Everything needed to start the actor.
 pub struct Parts {
     /// The run's configuration, data and model.
-    pub material: Arc<RunInputs>,
+    pub inputs: Arc<RunInputs>,
     pub ledger: Ledger,
     pub dir: RunDir,
     pub weights: WeightStore,
@@ -106,7 +106,7 @@ pub fn terms_of(inputs: &RunInputs) -> Terms {
         spelled: inputs.spelled(),
         questions: if c.eval.enabled || inputs.is_probe() { inputs.questions() } else { 0 },
         eval_every: c.eval.every,
-        lessons: inputs.questions_by_teacher(),
+        teacher_questions: inputs.questions_by_teacher(),
         lease_seconds: c.lease_seconds(),
         heartbeat_seconds: c.cluster.heartbeat_seconds,
         join_seconds: c.cluster.join_seconds,
@@ -140,23 +140,23 @@ pub fn start(parts: Parts) -> Handle {
     metric::COORDINATOR_EPOCH.with([]).set(parts.epoch as f64);
 
     let mut recovery = parts.recovery;
-    parts.material.teacher.remember(std::mem::take(&mut recovery.taught));
-    *parts.material.drift.lock_log() = std::mem::take(&mut recovery.drift);
+    parts.inputs.teacher.remember(std::mem::take(&mut recovery.taught));
+    *parts.inputs.drift.lock_log() = std::mem::take(&mut recovery.drift);
     for (prompt_index, response) in recovery.spelled.drain(..) {
-        parts.material.add_spelled(prompt_index, response);
+        parts.inputs.add_spelled(prompt_index, response);
     }
     // No step before the second newest checkpoint is ever repeated.
     if let Some(second_newest) = recovery.checkpoints.get(1) {
-        parts.material.teacher.forget_responses_before(second_newest.steps);
+        parts.inputs.teacher.forget_responses_before(second_newest.steps);
     }
 
-    let guard = Guard::begin(&recovery, &parts.material);
-    let observed = Observed::begin(parts.observer, &recovery, &parts.material, &parts.dir);
-    let state = restore_state(recovery.recovered, &parts.material, &parts.dir, &parts.weights);
+    let guard = Guard::begin(&recovery, &parts.inputs);
+    let observed = Observed::begin(parts.observer, &recovery, &parts.inputs, &parts.dir);
+    let state = restore_state(recovery.recovered, &parts.inputs, &parts.dir, &parts.weights);
     let actor = Actor {
         state,
         epoch: Epoch::begin(parts.run_id, parts.epoch, recovery.seconds),
-        inputs: parts.material,
+        inputs: parts.inputs,
         ledger: parts.ledger,
         dir: parts.dir,
         weights: parts.weights,

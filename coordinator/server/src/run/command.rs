@@ -25,7 +25,6 @@ pub enum RunEnd {
     /// Checkpointed (or at least durable) and ended; members wait for the run to be resumed.
     Preempted,
     /// Failed in a way that resuming cannot fix. Holds the reason and what to change.
-    #[doc(hidden)]
     FailedForGood(String),
 }
 
@@ -84,7 +83,6 @@ pub enum Head {
         doubted: Vec<u32>,
     },
     /// The run is stopping, and wants a checkpoint of the last committed step instead of another step.
-    #[doc(hidden)]
     Save,
 }
 
@@ -307,13 +305,11 @@ impl Handle {
     }
 
     /// Stops the run once its last finished step is in a checkpoint.
-    #[doc(hidden)]
     pub async fn interrupt(&self) {
         let _ = self.commands.send(Command::Interrupt).await;
     }
 
     /// Names in the status the measurement that is running after the last step. `None` when it has ended.
-    #[doc(hidden)]
     pub async fn show_final_check(&self, name: Option<&'static str>) {
         let _ = self.commands.send(Command::FinalCheck { name }).await;
     }

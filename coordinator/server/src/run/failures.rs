@@ -72,7 +72,7 @@ impl Actor {
     fn whole_step_failed(&mut self, task: Task) -> bool {
         let prompt_count = match task.purpose {
             TaskKind::Train => self.inputs.config.rollout.prompts_per_step,
-            TaskKind::Teach => self.state.terms().lessons.get(&task.step).copied().unwrap_or(0),
+            TaskKind::Teach => self.state.terms().teacher_questions.get(&task.step).copied().unwrap_or(0),
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => return false,
             TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => return false,
             TaskKind::AnchorVote | TaskKind::AnchorGreedy => return false,

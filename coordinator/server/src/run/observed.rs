@@ -239,13 +239,9 @@ fn read_unix_time() -> f64 {
 }
 
 fn export_accuracy(metrics: &EvalMetrics) {
-    for (mode, value) in [
-        ("greedy", metrics.greedy),
-        ("mean", metrics.mean),
-        ("mean_cool", metrics.mean_cool),
-        ("mean_t03", metrics.mean_cool),
-        ("vote", metrics.vote),
-    ] {
+    for (mode, value) in
+        [("greedy", metrics.greedy), ("mean", metrics.mean), ("mean_cool", metrics.mean_cool), ("vote", metrics.vote)]
+    {
         metric::EVAL_ACCURACY_RATIO.with(["test", mode]).set(value);
     }
     metric::VOTE_LABEL_ACCURACY_RATIO.with(["test"]).set(metrics.vote);

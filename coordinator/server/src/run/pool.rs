@@ -23,7 +23,8 @@ impl Actor {
             return Ok(());
         }
         for (version, answered) in self.inputs.teacher.unpooled() {
-            let expected = self.state.terms().lessons.get(&version).map_or(0, |&questions| questions as usize);
+            let expected =
+                self.state.terms().teacher_questions.get(&version).map_or(0, |&questions| questions as usize);
             if answered.len() < expected || phase == (Phase::Teach { version }) {
                 continue;
             }
@@ -33,7 +34,7 @@ impl Actor {
             let labelled =
                 answers.await.map_err(|e| NoSuchTask::new(format!("the pool stage ended abnormally: {e}")))??;
             self.ledger.commit(pool_writes(version, &labelled)?).await?;
-            let Labelled { lessons: answers, fusion, known, .. } = labelled;
+            let Labelled { labels: answers, fusion, known, .. } = labelled;
             self.forgive_stall();
             let messages = fusion.iter().flat_map(voters::lines).chain(notes(&answers, fusion.is_some()));
             messages.chain(known.iter().flat_map(Summary::lines)).for_each(|note| self.observed.note(note));

@@ -29,11 +29,11 @@ pub(super) async fn fetch(
     request: Request<v1::FetchBlobRequest>,
 ) -> Result<ChunkStream<v1::BlobChunk>, Status> {
     let v1::FetchBlobRequest { hash, more, offset, .. } = request.get_ref().clone();
-    if let Some(file) = shared.material.weight_files().iter().find(|file| file.hash == hash) {
+    if let Some(file) = shared.inputs.weight_files().iter().find(|file| file.hash == hash) {
         if !Holder::identify(request.extensions()).roles.learner {
             return Err(not_its_role(request.extensions(), "fetch the model's files"));
         }
-        let path = Path::new(&shared.material.config.model.path).join(&file.name);
+        let path = Path::new(&shared.inputs.config.model.path).join(&file.name);
         return stream_file(&path, file.bytes, offset).await;
     }
 
@@ -48,7 +48,7 @@ pub(super) async fn fetch(
 /// Reads a blob. A changed image fails the run, which can be resumed, because skipping its prompt would change what is
 /// learned.
 async fn read_blob(shared: Shared, hash: String) -> Result<Arc<[u8]>, Status> {
-    let inputs = shared.material.clone();
+    let inputs = shared.inputs.clone();
     let requested = hash.clone();
     let read = if inputs.is_on_disk(&hash) {
         let permit = READS.acquire().await;

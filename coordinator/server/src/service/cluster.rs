@@ -35,7 +35,7 @@ impl ClusterService {
             Ok(request) => request,
             Err(reason) => return refuse(reason),
         };
-        let inputs = &self.shared.material;
+        let inputs = &self.shared.inputs;
         if request.protocol_version != PROTOCOL_VERSION {
             return refuse(format!(
                 "protocol {} is spoken here, the caller speaks {} (Quorum {}): run processes of one version",
@@ -99,7 +99,7 @@ impl Cluster for ClusterService {
         let relay_identity = self.relay_identity.clone().filter(|_| request.relay_address.starts_with("https://"));
         let ServerIdentity { chain: relay_certificate, key: relay_key } = relay_identity.unwrap_or_default();
         self.shared.weights.fanout.join(&request.caller_id, request.relay_address, address);
-        let inputs = &self.shared.material;
+        let inputs = &self.shared.inputs;
         Ok(Response::new(v1::JoinReply {
             run_id: self.shared.run_id.clone(),
             epoch: self.shared.epoch,

@@ -13,7 +13,6 @@ pub enum ServeError {
     Access(#[from] ClientError),
     #[error("TLS from cluster.tls_cert and cluster.tls_key: {0}")]
     Tls(String),
-    #[doc(hidden)]
     #[error("{0:#}")]
     Authority(anyhow::Error),
 }

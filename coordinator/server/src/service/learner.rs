@@ -36,7 +36,7 @@ impl LearnerService {
 
     /// Pairs each of a step's groups with its prompt, and adds the general questions of `[replay]` if the run has any.
     fn list_items(&self, step: u64, groups: Vec<v1::GroupMsg>) -> Result<Vec<v1::BatchItem>, NoSuchTask> {
-        let inputs = &self.0.material;
+        let inputs = &self.0.inputs;
         let mut items = Vec::new();
         for group in groups {
             let prompt = inputs.prompt(Task { purpose: TaskKind::Train, step, slot: group.slot })?;
@@ -60,7 +60,7 @@ impl LearnerService {
             return Ok(outcome);
         }
 
-        let inputs = &self.0.material;
+        let inputs = &self.0.inputs;
         let run_dir = Path::new(&inputs.config.run.dir);
         if in_files {
             return match Published::in_files(run_dir, chunk.version, &chunk.weights_digest, inputs.weights_bytes()) {
@@ -110,7 +110,7 @@ impl LearnerService {
 
     /// Makes room for the weights and adds their first chunk.
     fn begin_upload(&self, first: v1::WeightChunk, run_dir: &Path, teacher: bool) -> Result<Upload, Untaken> {
-        let inputs = &self.0.material;
+        let inputs = &self.0.inputs;
         let keep_on_disk = inputs.samples_ahead() && !teacher;
         let mut upload = Upload::begin(&first, inputs.weights_bytes(), run_dir, keep_on_disk)?;
         upload.add(&first).inspect_err(count_checksum_failure)?;
@@ -140,9 +140,9 @@ impl LearnerService {
         match why {
             Untaken::Wrong(reason) => Ok(PublishOutcome::Refused(reason)),
             Untaken::Full(reason) => {
-                let Shared { material, weights, .. } = &self.0;
-                let dir = &material.config.run.dir;
-                let megabytes = material.weights_bytes() / 1_000_000;
+                let Shared { inputs, weights, .. } = &self.0;
+                let dir = &inputs.config.run.dir;
+                let megabytes = inputs.weights_bytes() / 1_000_000;
                 weights.report_disk_full(format!("the newest weights ({megabytes} MB, {dir})"));
                 Err(status_of(Refusal::Later(reason)))
             }

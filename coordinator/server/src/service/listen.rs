@@ -32,7 +32,6 @@ pub enum ListenError {
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Several(Vec<ListenError>),
     /// One of `cluster.hosts` cannot be used.
-    #[doc(hidden)]
     #[error("{0}")]
     Host(String),
 }

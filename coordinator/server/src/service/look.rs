@@ -23,8 +23,8 @@ pub(super) struct Look {
 
 impl Look {
     pub(super) fn new(shared: &Shared) -> Self {
-        let ledger = Path::new(&shared.material.config.run.dir).join(quorum_store::rundir::LEDGER);
-        let source = Source::live(&ledger, shared.material.clone(), &shared.run_id, shared.run.clone());
+        let ledger = Path::new(&shared.inputs.config.run.dir).join(quorum_store::rundir::LEDGER);
+        let source = Source::live(&ledger, shared.inputs.clone(), &shared.run_id, shared.run.clone());
         Self { source, last_request: Arc::default() }
     }
 

@@ -8,7 +8,7 @@ const METHODS: [(&[&str], Permits); 5] = [
     (&["Status"], |_| true),
     (&["Join", "Heartbeat", "Leave", "FetchBlob", "FetchWeights", "FetchFrozen"], |roles| roles.take_part()),
     (&["LocateWeights", "ReportWeights", "BroadcastWeights"], |roles| roles.take_part()),
-    (&["Lease", "Submit", "SubmitBatch"], |roles| roles.worker),
+    (&["Lease", "SubmitBatch"], |roles| roles.worker),
     (&["FormGroup", "NextBatch", "Publish", "Commit", "Refuse"], |roles| roles.learner),
 ];
 

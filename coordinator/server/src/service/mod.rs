@@ -21,7 +21,6 @@ mod rollout;
 mod server;
 mod weights;
 
-#[doc(hidden)]
 pub use address::PublicAddress;
 pub use error::ServeError;
 pub use listen::{ListenError, Sockets, addresses, bind};
@@ -41,11 +40,11 @@ use tonic::Status;
 #[derive(Clone)]
 pub struct Shared {
     pub run: Handle,
-    pub material: Arc<RunInputs>,
+    pub inputs: Arc<RunInputs>,
     /// The user's answer extraction program, if configured.
     pub reader: Option<Reader>,
     /// The user's reward program, if configured.
-    pub payer: Option<RewardProgram>,
+    pub reward_program: Option<RewardProgram>,
     pub weights: WeightStore,
     pub run_id: String,
     pub epoch: u64,

@@ -53,7 +53,7 @@ const MAX_FEATURES: usize = 1 << 15;
 impl RolloutService {
     /// Adds to a lease everything that the worker needs to answer it: the prompt, the samples and their settings.
     fn encode_lease(&self, grant: Grant) -> Result<v1::LeaseGrant, Status> {
-        let inputs = &self.shared.material;
+        let inputs = &self.shared.inputs;
         let Task { purpose: kind, step, slot: prompt_index } = grant.task;
         let prompt = inputs.prompt(grant.task).map_err(|e| Status::internal(e.to_string()))?;
         let scored = inputs.candidates(grant.task).map_err(|e| Status::internal(e.to_string()))?;
@@ -84,7 +84,7 @@ impl RolloutService {
 
     /// Whether the worker should also return the images' features, by which similar images are found.
     fn wants_features(&self, kind: TaskKind) -> bool {
-        let inputs = &self.shared.material;
+        let inputs = &self.shared.inputs;
         kind == TaskKind::Teach && inputs.config.pool.neighbours > 0
             || kind == TaskKind::EvalGreedy && inputs.sample_only.is_some_and(SampleOnly::votes)
     }
@@ -128,7 +128,7 @@ impl RolloutService {
         task: Task,
         submission: v1::SubmitRequest,
     ) -> Result<Delivery, SubmissionError> {
-        let inputs = &self.shared.material;
+        let inputs = &self.shared.inputs;
         let Some(mut message) = submission.group else {
             return Err(invalid_group("neither a group nor a failure was submitted"));
         };
@@ -173,13 +173,13 @@ impl RolloutService {
         lease: u64,
         mut group: Group,
     ) -> Result<(Checked, RewardDetails), SubmissionError> {
-        let inputs = &self.shared.material;
+        let inputs = &self.shared.inputs;
         // The group's own version is passed as the expected one. A group of another version is stale rather than
         // invalid, which the scheduler finds out later.
         let mut answers = check::validate(inputs, task, group.version, &group).map_err(invalid_group)?;
 
         let mut extractor = self.shared.reader.as_ref();
-        let mut reward_program = self.shared.payer.as_ref().filter(|_| task.purpose.trains());
+        let mut reward_program = self.shared.reward_program.as_ref().filter(|_| task.purpose.trains());
         if extractor.is_some() || reward_program.is_some() {
             // A program may take longer than the lease has left, so the lease is kept from expiring.
             let is_still_needed = self.shared.run.hold(caller, lease).await.map_err(SubmissionError::Actor)?;
@@ -231,7 +231,7 @@ impl Rollout for RolloutService {
         let top_up = request.top_up.map(|version| TopUp { version, partial: request.partial });
         let mut wait = Wait::new(&self.shared.run, request.wait_seconds);
         let run = &self.shared.run;
-        let colocated = self.shared.material.config.cluster.colocate;
+        let colocated = self.shared.inputs.config.cluster.colocate;
         // Ask the actor again after each change in the run, until there is something to reply or the time is up.
         loop {
             let sleep = colocated && run.must_sleep(caller.clone(), request.asleep).await?;
@@ -242,13 +242,6 @@ impl Rollout for RolloutService {
                 return Ok(Response::new(v1::LeaseReply { leases, run_complete, sleep }));
             }
         }
-    }
-
-    async fn submit(&self, request: Request<v1::SubmitRequest>) -> Result<Response<v1::SubmitReply>, Status> {
-        self.names.check(&request, &request.get_ref().caller)?;
-        let service = self.clone();
-        let request = request.into_inner();
-        run_uncancellable(async move { service.handle_submission(request).await }).await
     }
 
     async fn submit_batch(

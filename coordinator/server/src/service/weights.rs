@@ -30,10 +30,10 @@ pub(super) async fn locate(
     let fanout = &shared.weights.fanout;
     fanout.failed(&id, &entry::failures(request.failed));
     let item = Item::new(request.frozen, request.version);
-    let cluster = &shared.material.config.cluster;
+    let cluster = &shared.inputs.config.cluster;
     let mut delta = None;
     let whole = if request.frozen {
-        let frozen = shared.material.frozen().ok_or_else(nothing_frozen)?;
+        let frozen = shared.inputs.frozen().ok_or_else(nothing_frozen)?;
         v1::LocateWeightsReply {
             weights_digest: frozen.digest.clone(),
             weights_bytes: frozen.source.total(),
@@ -43,7 +43,7 @@ pub(super) async fn locate(
         let published = held(shared, request.version)?;
         let base = request.version.checked_sub(1).filter(|base| request.have_versions.contains(base));
         if base.is_some() && cluster.weight_delta {
-            delta = shared.weights.delta(request.version, shared.material.config.train.precision).await;
+            delta = shared.weights.delta(request.version, shared.inputs.config.train.precision).await;
         }
         described(published)
     };
@@ -108,7 +108,7 @@ pub(super) async fn broadcast(shared: &Shared, request: v1::BroadcastRequest) ->
         digest: published.digest,
         bytes: published.body.size() as u64,
         id: request.collective_id,
-        seconds: shared.material.config.cluster.broadcast_seconds,
+        seconds: shared.inputs.config.cluster.broadcast_seconds,
     }))
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn version(
         _ if request.teacher => (teacher(shared, request.version)?, "grpc"),
         None => (held(shared, request.version)?, "grpc"),
         Some(base) => {
-            let made = shared.weights.delta(request.version, shared.material.config.train.precision).await;
+            let made = shared.weights.delta(request.version, shared.inputs.config.train.precision).await;
             let delta = made.filter(|d| d.base_version == base).ok_or_else(|| {
                 Status::not_found(format!("there is no difference from version {base} to {}", request.version))
             })?;
@@ -144,7 +144,7 @@ pub(super) fn frozen(
     shared: &Shared,
     request: &v1::FetchFrozenRequest,
 ) -> Result<ChunkStream<v1::WeightChunk>, Status> {
-    let frozen = shared.material.frozen().ok_or_else(nothing_frozen)?;
+    let frozen = shared.inputs.frozen().ok_or_else(nothing_frozen)?;
     let source = frozen.source.clone();
     let digest = frozen.digest.clone();
     let mut offset = request.offset;

@@ -7,7 +7,6 @@ mod chrome;
 mod otlp;
 mod tracer;
 
-pub use crate::deprecated::trace::*;
 pub use chrome::FILE;
 pub use tracer::{Sink, Span, Tracer, Value};
 

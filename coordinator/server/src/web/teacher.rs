@@ -23,7 +23,7 @@ pub(super) fn teacher_json(source: &Source, step: u64, row: u64, teacher_answer:
     json!({
         "answer": teacher_answer.answer(),
         "agreement": teacher_answer.vote.agreement,
-        "pays": teacher_answer.vote.outcome.has_winner(),
+        "has_winner": teacher_answer.vote.outcome.has_winner(),
         "imitated": inputs.config.imitates(),
         "right": inputs.training_label(row).zip(answer).map(|(truth, answer)| truth.accepts_answer(&answer)),
         "reason": teacher_answer.reason(),

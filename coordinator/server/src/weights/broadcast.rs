@@ -2,7 +2,6 @@
 //! workers waiting for it; the others, and those on other fabrics, use the chunk stream. A failed round costs the time
 //! until its deadline.
 
-pub use crate::deprecated::broadcast::*;
 use quorum_proto::v1;
 use quorum_scheduler::Seconds;
 use std::collections::BTreeMap;

@@ -8,7 +8,6 @@ pub mod fanout;
 mod published;
 pub mod stored;
 
-pub use crate::deprecated::weights::*;
 pub use published::{Body, Published};
 
 use crate::weights::broadcast::Broadcasts;

@@ -47,7 +47,7 @@ pub async fn take_back(dir: &Path, older: bool) -> anyhow::Result<(u64, u64)> {
 
 /// Why the weights of a run's last step are lost, if it has trained all its steps.
 pub(super) fn find_lost_result(run: &Prepared) -> Option<String> {
-    let newest = run.recovery.checkpoints.first().filter(|row| row.steps == run.material.config.run.steps)?;
+    let newest = run.recovery.checkpoints.first().filter(|row| row.steps == run.inputs.config.run.steps)?;
     let fault = checkpoints::verify(&run.dir.checkpoint(&newest.name), newest).err()?;
     (!fault.weights_whole).then(|| format!("the last checkpoint, {}, cannot be used: {}", newest.name, fault.reason))
 }

@@ -38,7 +38,7 @@ pub struct Facts {
     /// Rows used, as far as they are known.
     pub train_rows: String,
     pub test_rows: String,
-    pub set_aside: u64,
+    pub skipped: u64,
     pub before: Option<EvalMetrics>,
     pub after: Option<EvalMetrics>,
     pub gain: Option<Gains>,
@@ -52,7 +52,6 @@ pub struct Facts {
     /// What these weights changed on other questions, if that was checked.
     pub forgetting: Option<Forgetting>,
     /// The run's checks for drift.
-    #[doc(hidden)]
     pub drift: Option<quorum_core::drift::Drift>,
     /// How the voters were weighed, in a run that had any.
     pub fusion: Option<Fusion>,

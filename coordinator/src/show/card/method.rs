@@ -74,7 +74,7 @@ fn describe_reward(config: &RunConfig) -> String {
         GroundTruth::Majority => ", whose ground truth was the group's own majority answer **in place of any label**",
         GroundTruth::None => ", which were given the rows' columns and no other ground truth",
     };
-    format!("{}{truth}", rule.paid)
+    format!("{}{truth}", rule.description)
 }
 
 /// Describes training on scored or pooled pseudo-labels.

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 /// A new ledger beside the place where it belongs. It is renamed once durable, so a crash leaves a complete ledger or
 /// none. It is removed if it is dropped before that.
-#[doc(hidden)]
 pub struct LedgerDraft {
     path: PathBuf,
     draft: PathBuf,

@@ -80,7 +80,6 @@ impl Browser {
     ///
     /// # Errors
     /// As for `steps`.
-    #[doc(hidden)]
     pub fn evaluated_texts(&self, version: u64, limit: usize) -> Result<Vec<(u64, String)>, LedgerError> {
         let sql = "SELECT row, outcome FROM evals WHERE version = ?1 AND instr(outcome, '\"texts\":') > 0 ORDER BY slot \
                    LIMIT ?2";

@@ -31,7 +31,6 @@ impl Drop for OpenGuard {
 }
 
 /// Waits until every ledger of this process is closed, or for ten seconds. Drop their handles first.
-#[doc(hidden)]
 pub fn wait_until_closed() {
     let open_ledgers = OPEN_LEDGERS.lock().unwrap_or_else(PoisonError::into_inner);
     let waited = LEDGER_CLOSED.wait_timeout_while(open_ledgers, CLOSE_TIMEOUT, |open_ledgers| *open_ledgers > 0);

@@ -6,7 +6,6 @@
 mod begin;
 mod browse;
 mod closing;
-#[doc(hidden)]
 pub mod moments;
 mod open;
 mod read;
@@ -22,7 +21,6 @@ mod writer;
 
 pub use begin::LedgerDraft;
 pub use browse::{Browser, GroupRow};
-#[doc(hidden)]
 pub use closing::wait_until_closed;
 pub use read::halted_after;
 pub use read::{CheckpointRow, EvalRow, History, QuarantineRow, StepRow};

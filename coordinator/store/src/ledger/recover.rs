@@ -49,7 +49,7 @@ const KNOWN_SUMMARY: &str = "known_summary";
 /// The writes that store the pool stage's result for the teacher of `version`.
 pub fn pool_writes(version: u64, labelled: &Labelled) -> serde_json::Result<Vec<Write>> {
     let mut writes = Vec::new();
-    for (slot, (row, answer)) in labelled.lessons.iter().enumerate() {
+    for (slot, (row, answer)) in labelled.labels.iter().enumerate() {
         let outcome = serde_json::to_string(answer)?;
         writes.push(Write::Eval { version, purpose: POOLED, slot: slot as u32, row: *row, outcome });
     }
@@ -117,9 +117,7 @@ pub struct Recovery {
     pub checkpoints: Vec<CheckpointRow>,
     /// Metrics of the committed steps.
     pub points: Vec<Point>,
-    #[doc(hidden)]
     pub field_shares: Vec<FieldShares>,
-    #[doc(hidden)]
     pub drift: DriftLog,
     /// Steps of the last good checkpoint of a run that the sentinel ended.
     pub good_checkpoint: Option<u64>,
@@ -177,13 +175,11 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
 
 impl Recovery {
     /// Judges the checks for drift.
-    #[doc(hidden)]
     pub fn assess_drift(&self, config: &RunConfig, saved_steps: &[u64]) -> Option<Drift> {
         self.assess_drift_after(self.points.len(), config, saved_steps)
     }
 
     /// As [`Self::assess_drift`], as if there were no rollback after this many steps.
-    #[doc(hidden)]
     pub fn assess_drift_after(&self, steps: usize, config: &RunConfig, saved_steps: &[u64]) -> Option<Drift> {
         // Before the first step, the start model's votes may be incomplete.
         if self.points.is_empty() {

@@ -24,7 +24,6 @@ mod tests;
 #[cfg(feature = "s3")]
 mod upload;
 
-pub use crate::deprecated::mirror::*;
 pub use bucket::Bucket;
 pub use error::MirrorError;
 #[cfg(feature = "s3")]

@@ -76,12 +76,10 @@ pub enum Event {
     /// Anything else, as a sentence.
     Note(String),
     /// The learner begins to repeat a step. `None` when it no longer repeats any.
-    #[doc(hidden)]
     Repeating(Option<Repeat>),
 }
 
 /// A committed step that a learner trains again, because its checkpoint is older. Steps count from 1.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Repeat {
     pub step: u64,

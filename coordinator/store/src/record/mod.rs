@@ -11,10 +11,8 @@ pub mod skipped;
 pub mod step_metrics;
 pub mod tensorboard;
 pub mod text;
-#[doc(hidden)]
 pub mod trackers;
 pub mod voters;
 
-pub use crate::deprecated::record::*;
 pub use event::{Event, Observer, Repeat};
 pub use quorum_core::text::one_line;

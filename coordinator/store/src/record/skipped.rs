@@ -1,8 +1,6 @@
 //! Skipped rows: invalid or too long at start-up, or quarantined during the run. RUN_DIR/set-aside.jsonl lists their
 //! file, row and reason, and is rebuilt from the data and ledger at every start.
 
-pub use crate::deprecated::skipped::*;
-
 use crate::ledger::QuarantineRow;
 use quorum_core::task::TaskKind;
 use quorum_labels::inputs::RunInputs;

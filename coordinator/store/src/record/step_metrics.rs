@@ -9,8 +9,6 @@
 //! null, `alike_by_field/NAME` the share of the pairs of images with the same value, and `valid_ratio` that of valid
 //! objects. In `timing.jsonl`, `wait_seconds`, `sample_seconds` and `train_seconds` add up to `step_seconds`.
 
-pub use crate::deprecated::step_metrics::*;
-
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::vote::Outcome;
@@ -95,7 +93,6 @@ pub const TIMINGS: [&str; 16] = [
 pub const AGREEMENT_BY_FIELD: &str = "agreement_by_field";
 
 /// The prefixes of the metrics whose names depend on the run.
-#[doc(hidden)]
 pub const FAMILIES: [&str; 2] = [AGREEMENT_BY_FIELD, REWARD_BY_PART];
 
 /// The field whose agreement a metric is.

@@ -20,7 +20,6 @@ pub fn lines(fusion: &Fusion) -> Vec<String> {
 }
 
 /// What was assumed in reading the voters' values, and any reasons not to trust their vote.
-#[doc(hidden)]
 pub fn list_warnings(fusion: &Fusion) -> Vec<String> {
     let mut warnings = Vec::<VoteWarning>::new();
     for weighed in &fusion.questions {
@@ -110,7 +109,6 @@ fn group_by_field(fusion: &Fusion) -> impl Iterator<Item = &[Weighed]> {
 
 /// For each field or question: the share of its cells on which the voters agree, the number of the others, and the
 /// voters' weights. One voter gets no table.
-#[doc(hidden)]
 pub fn format_table(fusion: &Fusion) -> Vec<String> {
     if fusion.voters.len() < 2 {
         return Vec::new();
@@ -130,7 +128,6 @@ pub fn format_table(fusion: &Fusion) -> Vec<String> {
 }
 
 /// The headings of the voters' columns and, if those are numbers, a line that explains each.
-#[doc(hidden)]
 pub fn name_voter_columns(voters: &[String]) -> (Vec<String>, Vec<String>) {
     let names = Vec::from_iter(voters.iter().map(|name| printable(name, WIDEST)));
     if names.iter().map(|name| name.chars().count()).sum::<usize>() <= ROOM_FOR_VOTERS {

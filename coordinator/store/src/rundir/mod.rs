@@ -224,7 +224,6 @@ impl RunDir {
     ///
     /// # Errors
     /// It cannot be written.
-    #[doc(hidden)]
     pub fn rewrite_evaluation_metrics(
         &self,
         by_step: &std::collections::BTreeMap<u64, serde_json::Value>,
@@ -272,7 +271,6 @@ pub(crate) fn flatten_evaluation(metrics: &Value) -> Map<String, Value> {
 }
 
 /// The steps whose checkpoints are still on disk.
-#[doc(hidden)]
 pub fn list_saved_steps(run: &Path, rows: &[CheckpointRow]) -> Vec<u64> {
     rows.iter().filter(|row| run.join("checkpoints").join(&row.name).is_dir()).map(|row| row.steps).collect()
 }

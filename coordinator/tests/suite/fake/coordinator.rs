@@ -2,20 +2,20 @@
 
 use super::{PARAM_BYTES, TEST, TRAIN, VOCABULARY};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use quorum_coordinator::launcher::Roster;
-use quorum_coordinator::ledger::{History, Ledger, recover};
-use quorum_coordinator::questions::inputs::{Model, RunInputs};
-use quorum_coordinator::questions::reader::Reader;
-use quorum_coordinator::questions::reward_program::RewardProgram;
-use quorum_coordinator::questions::vocabulary::Vocabulary;
-use quorum_coordinator::record::Observer;
-use quorum_coordinator::run::{Handle, Parts, RunEnd, start};
-use quorum_coordinator::rundir::RunDir;
-use quorum_coordinator::service::{Server, Shared, bind, serve};
-use quorum_coordinator::weights::WeightStore;
 use quorum_core::config;
 use quorum_data::record::{ImageBytes, Record};
 use quorum_data::{Dataset, OpenOptions};
+use quorum_labels::inputs::{Model, RunInputs};
+use quorum_labels::reader::Reader;
+use quorum_labels::reward_program::RewardProgram;
+use quorum_labels::vocabulary::Vocabulary;
+use quorum_server::launcher::Roster;
+use quorum_server::run::{Handle, Parts, RunEnd, start};
+use quorum_server::service::{Server, Shared, bind, serve};
+use quorum_server::weights::WeightStore;
+use quorum_store::ledger::{History, Ledger, recover};
+use quorum_store::record::Observer;
+use quorum_store::rundir::RunDir;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +77,7 @@ pub fn inputs_of(dir: &Path, set: &[&str], param_bytes: u64) -> RunInputs {
     let toml = config::to_toml(&config).unwrap();
     let model = Model {
         side_files: [("config.json".to_owned(), b"{}".to_vec())].into(),
-        slab_bytes: param_bytes,
+        weights_bytes: param_bytes,
         frozen: None,
         processor: None,
         vocabulary: Some(Vocabulary { size: VOCABULARY, ..Vocabulary::default() }),
@@ -122,7 +122,7 @@ impl Coordinator {
         let url = format!("http://{}", sockets.grpc.local_addr().unwrap());
         let http = sockets.http.local_addr().unwrap().to_string();
         let handle = start(Parts {
-            material: inputs.clone(),
+            inputs: inputs.clone(),
             ledger,
             dir: run_dir,
             weights: weights.clone(),
@@ -135,8 +135,9 @@ impl Coordinator {
         let config = &inputs.config;
         let logs = path.join("logs");
         let reader = Reader::from_config(config, &logs);
-        let payer = RewardProgram::from_config(config, &logs);
-        let shared = Shared { run: handle.clone(), material: inputs.clone(), reader, payer, weights, run_id, epoch };
+        let reward_program = RewardProgram::from_config(config, &logs);
+        let shared =
+            Shared { run: handle.clone(), inputs: inputs.clone(), reader, reward_program, weights, run_id, epoch };
         let page = PrometheusBuilder::new().build_recorder().handle();
         let server = serve(sockets, &inputs.config.cluster, &shared, page).unwrap();
         drop(guard);

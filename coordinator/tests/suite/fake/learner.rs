@@ -47,7 +47,7 @@ impl Learner {
         let checkpoints = dir.join("run/checkpoints");
         let weights = match start.checkpoint.as_str() {
             "" => start_weights(),
-            name => std::fs::read(checkpoints.join(name).join("slab")).unwrap(),
+            name => std::fs::read(checkpoints.join(name).join("params")).unwrap(),
         };
         let client = LearnerClient::new(channel);
         let version = start.checkpoint_step;
@@ -140,7 +140,7 @@ impl Learner {
         let name = format!("step-{:06}", self.version);
         let dir = self.checkpoints.join(&name);
         std::fs::create_dir_all(&dir).unwrap();
-        std::fs::write(dir.join("slab"), &self.weights).unwrap();
+        std::fs::write(dir.join("params"), &self.weights).unwrap();
         std::fs::write(dir.join("MANIFEST.json"), MANIFEST).unwrap();
         name
     }
@@ -176,7 +176,7 @@ impl Learner {
         self.weights = match &head.rollback_to {
             None => (0..=head.rollbacks).fold(self.weights.clone(), |weights, _| train(&weights, items)),
             Some(to) if to.step == 0 => start_weights(),
-            Some(to) => std::fs::read(self.checkpoints.join(&to.name).join("slab")).unwrap(),
+            Some(to) => std::fs::read(self.checkpoints.join(&to.name).join("params")).unwrap(),
         };
         if self.wrong_from.is_some_and(|from| step >= from) {
             self.weights[0] ^= 1;

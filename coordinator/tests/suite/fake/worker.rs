@@ -125,7 +125,8 @@ impl Worker {
             generate_seconds: 0.1,
             failure: failure.into(),
         };
-        Ok(self.rollout.submit(request).await?.into_inner())
+        let batch = v1::SubmitBatchRequest { submissions: vec![request] };
+        Ok(self.rollout.submit_batch(batch).await?.into_inner().replies.remove(0))
     }
 
     /// Works until the run is complete. Sleeps for `pause` before each submission, and repeats every third one.

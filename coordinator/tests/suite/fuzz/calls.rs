@@ -9,11 +9,11 @@ use crate::fuzz::survives;
 use crate::wire::rpcs;
 use bytes::{Buf, BufMut};
 use prost::Message;
-use quorum_coordinator::questions::check;
-use quorum_coordinator::state::Task;
 use quorum_core::TaskKind;
 use quorum_core::group::Group;
+use quorum_labels::check;
 use quorum_proto::v1;
+use quorum_scheduler::Task;
 use std::cell::RefCell;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -196,7 +196,6 @@ fn calls_of_a_worker() {
         ),
     ];
     let Member { mut submissions, caller, .. } = Member::join("worker");
-    whole.extend(submissions.iter().map(|submission| input("Submit", submission)));
     submissions.iter_mut().for_each(|submission| submission.caller = Some(caller.clone()));
     whole.push(input("SubmitBatch", &v1::SubmitBatchRequest { submissions }));
     calls_of("worker", &whole);

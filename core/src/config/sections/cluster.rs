@@ -67,13 +67,11 @@ pub struct ClusterSection {
 
 impl ClusterSection {
     /// Whether the coordinator makes its own certificates, and admits callers by their secrets.
-    #[doc(hidden)]
     pub fn uses_secrets(&self) -> bool {
         !self.hosts.is_empty()
     }
 
     /// Whether the gRPC address speaks TLS.
-    #[doc(hidden)]
     pub fn uses_tls(&self) -> bool {
         self.uses_secrets() || !self.tls_cert.is_empty()
     }

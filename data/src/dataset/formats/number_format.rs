@@ -111,7 +111,6 @@ fn show_code(digits: &str, section: &Section) -> Option<String> {
 }
 
 /// Whether a format shows a number as a percentage, a date or a time.
-#[doc(hidden)]
 pub fn shows_percentage_or_date(format: &str) -> bool {
     split_sections(format).iter().any(|section| section.codes.contains(['%', 'y', 'm', 'd', 'h', 's']))
 }

@@ -50,7 +50,6 @@ impl Workbook {
 }
 
 /// How a workbook is read.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SheetRequest {
     /// The columns of amounts. Their cells give the stored number, whatever text a format puts around it.

@@ -141,7 +141,7 @@ fn reason_against(line: &[u8]) -> String {
 }
 
 #[test]
-fn broken_records_are_set_aside_with_their_reason() {
+fn broken_records_are_skipped_with_their_reason() {
     let with_image = |image: &str| format!(r#"{{"question": "Q", "image": "{image}"}}"#).into_bytes();
     let long = format!(r#"{{"question": "{}", "image": "a.png"}}"#, "x".repeat(5 << 20)).into_bytes();
     let cases: Vec<(Vec<u8>, &str)> = vec![

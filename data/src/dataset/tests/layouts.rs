@@ -70,7 +70,7 @@ fn single_images_numbers_and_text_alone_are_read() {
 }
 
 #[test]
-fn rows_with_empty_cells_are_set_aside_one_by_one() {
+fn rows_with_empty_cells_are_skipped_one_by_one() {
     let data = open(&layout("nulls.parquet")).unwrap();
     assert_eq!(questions(&data), [ReadRow::new("<image>a", 1, Some("1.5"))]);
     let reasons: Vec<&str> = data.skipped_rows().iter().map(|s| s.reason.as_str()).collect();

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 
 /// What a person chooses if none of the tags applies.
-#[doc(hidden)]
 pub const NO_TAGS: &str = "none of these";
 
 pub(super) struct Tags {

@@ -15,13 +15,11 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// The label of a list without items.
-#[doc(hidden)]
 pub const EMPTY_LIST: &str = "[]";
 /// The name of the only column of a list of values.
 pub(super) const VALUE_COLUMN: &str = "value";
 
 /// A canonical label for each column.
-#[doc(hidden)]
 pub type Item = Vec<String>;
 
 /// What each item of a list is.
@@ -36,7 +34,6 @@ pub struct ItemSchema {
     pub(super) most_items: usize,
 }
 
-#[doc(hidden)]
 impl ItemSchema {
     pub fn columns(&self) -> &[Arc<FieldQuestion>] {
         &self.schema.questions

@@ -23,7 +23,6 @@ const LONGEST_NAME: usize = 28;
 /// A share of the vote that makes no dispute. A model's scores are never quite 1.
 const NEGLIGIBLE: f32 = 0.005;
 
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct ListTable {
     pub field: Arc<SchemaField>,
@@ -35,7 +34,6 @@ pub struct ListTable {
 }
 
 /// What a file of labels says about a list beside its values.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct ItemProvenance<'a> {
     pub source: Option<&'a str>,
@@ -46,7 +44,6 @@ pub struct ItemProvenance<'a> {
 }
 
 /// The shares of all voters' weight that the cells of a voted list have.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct ItemShares {
     /// By item and column.
@@ -57,13 +54,11 @@ pub struct ItemShares {
 
 /// Whether a label needs a second look: some of the voters that `answered` differ, or it has no more than half of all.
 /// Were every abstention a dispute, one failed request would mark a whole document.
-#[doc(hidden)]
 pub fn is_disputed(share: f32, answered: f32) -> bool {
     share < answered - NEGLIGIBLE || share <= 0.5 + NEGLIGIBLE
 }
 
 /// The cells by which a line names its document.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct DocumentKey {
     pub row: Option<u64>,
@@ -80,7 +75,6 @@ impl DocumentKey {
 
 impl Schema {
     /// One for each list.
-    #[doc(hidden)]
     pub fn list_tables(&self) -> Vec<ListTable> {
         // Excel keeps the name `History` for itself.
         let mut taken = HashSet::from([ListTable::DOCUMENTS, "history"].map(str::to_owned));

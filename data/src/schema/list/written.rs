@@ -7,12 +7,10 @@ use crate::schema::{ABSENT, ColumnFormat, FieldQuestion, Reading, SchemaField};
 use serde_json::Value;
 
 /// Aligning two lists takes time that grows faster than their lengths.
-#[doc(hidden)]
 pub const MAX_ITEMS: usize = 500;
 const MAX_BYTES: usize = 500_000;
 
 /// A cell of an item. Only its whole column shows what a number or a date in it means.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenValue {
     pub text: String,
@@ -22,7 +20,6 @@ pub struct WrittenValue {
 }
 
 /// For each column, what was written, or why that is no value.
-#[doc(hidden)]
 pub type WrittenItem = Vec<Result<WrittenValue, String>>;
 
 impl WrittenValue {
@@ -45,7 +42,6 @@ impl ItemSchema {
     ///
     /// # Errors
     /// It is no whole list, is too long, or has an item of another shape.
-    #[doc(hidden)]
     pub fn split_items(&self, text: &str) -> Result<Vec<WrittenItem>, String> {
         let too_long = |limit: String| format!("it has more than {limit}; label each page alone with --split-pages");
         if text.len() > MAX_BYTES {
@@ -133,7 +129,6 @@ impl SchemaField {
     ///
     /// # Errors
     /// It is no list of this field, or nothing in it can be read.
-    #[doc(hidden)]
     pub fn check_list(&self, text: &str) -> Result<(), String> {
         let Some(schema) = self.items() else { return Ok(()) };
         let items = schema.split_items(text)?;

@@ -25,7 +25,6 @@ const CLEAR_MAJORITY: usize = 4;
 const MAX_DECIDED_EACH: usize = 10;
 
 /// A cell of one source, such as a voter.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct WrittenCell<'a> {
     pub text: &'a str,
@@ -96,7 +95,6 @@ impl ColumnFormat {
 
     /// The format of a writer that makes no typos, such as a program. One of its texts is enough to rule a notation
     /// out, but only for texts of the same style.
-    #[doc(hidden)]
     pub fn from_examples<'a>(field: &SchemaField, texts: impl IntoIterator<Item = &'a str>) -> Self {
         let mut format = Self { exceptions: [Some(CellFormat::default()); STYLES], ..Self::default() };
         for text in texts {
@@ -121,7 +119,6 @@ impl ColumnFormat {
 
     /// The format of each source. Their `columns` have the same rows. A source's own cells come first, and where they
     /// leave a cell open, another source's value in that cell may show how it is meant.
-    #[doc(hidden)]
     pub fn infer_each(field: &SchemaField, columns: &[Vec<Option<WrittenCell>>]) -> Vec<Self> {
         if field.behaviour.notations().is_empty() {
             return vec![Self::default(); columns.len()];

@@ -273,7 +273,6 @@ fn list_languages(locale: Option<&Locale>) -> impl Iterator<Item = &DateWords> {
 }
 
 /// The month that has this name or abbreviation, in English or else in any language that has it for just one.
-#[doc(hidden)]
 pub fn read_month(name: &str) -> Option<u32> {
     find_month_in(&fold(name), list_languages(None)).ok()
 }
@@ -376,7 +375,6 @@ fn expand_year(short: u32) -> u32 {
 
 /// A date's label as `text` would be read, if a program had only left out its century or its seconds. Any other label
 /// stays as it is.
-#[doc(hidden)]
 pub fn shorten_date_like(label: &str, text: &str) -> String {
     let mut label = label.to_owned();
     let date = label.get(.."YYYY-MM-DD".len()).filter(|date| is_iso_date(date));

@@ -34,7 +34,6 @@ pub(super) fn explain_mark(text: &str) -> Option<&'static str> {
 }
 
 /// What a cell stores. All errors and missing results count as the same one.
-#[doc(hidden)]
 pub fn strip_mark(text: &str) -> &str {
     if is_marked_error(text) || text == Reading::FORMULA_MARK {
         return "#VALUE!";

@@ -57,7 +57,6 @@ macro_rules! pattern {
 pub(super) use pattern;
 
 /// What a text says about a cell.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reading {
     /// Its canonical label.
@@ -215,7 +214,6 @@ impl SchemaField {
         if is_list || self.behaviour.lists(text) { None } else { read_placeholder(text, Some(self)) }
     }
 
-    #[doc(hidden)]
     pub fn is_number(&self) -> bool {
         self.behaviour.notations().contains(&Notation::DecimalPoint)
     }
@@ -232,21 +230,18 @@ impl SchemaField {
     }
 
     /// The typed value of a text that is exactly how Quorum writes a number of this field.
-    #[doc(hidden)]
     pub fn read_own_number(&self, text: &str) -> Option<Value> {
         let number = text.parse::<serde_json::Number>().ok().filter(|_| self.is_number())?;
         (number.to_string() == text).then(|| number.into())
     }
 
     /// The labels that a text has under some notation, and that the field allows.
-    #[doc(hidden)]
     pub fn list_meanings(&self, text: &str) -> Vec<String> {
         let Ok(meanings) = self.find_meanings(text) else { return Vec::new() };
         meanings.labels().into_iter().filter(|label| self.check_label(label).is_ok()).map(str::to_owned).collect()
     }
 
     /// Whether a text has this label under some notation.
-    #[doc(hidden)]
     pub fn may_mean(&self, text: &str, label: &str) -> bool {
         self.find_meanings(text).is_ok_and(|meanings| meanings.labels().contains(&label))
     }
@@ -267,7 +262,6 @@ impl FieldQuestion {
     }
 
     /// What a text says, by the newest rules. Whatever a person writes is read so, also in an older run.
-    #[doc(hidden)]
     pub fn interpret(&self, text: &str, format: ColumnFormat) -> Reading {
         let field = &*self.field;
         let text = text.trim();
@@ -281,7 +275,6 @@ impl FieldQuestion {
     }
 
     /// The text itself, if it is a label as it stands. Words for absent or unknown then count as values.
-    #[doc(hidden)]
     pub fn take_as_written(&self, text: &str) -> Option<String> {
         let field = &*self.field;
         let is_label = self.tag.is_none() && field.behaviour.is_label(text) && field.check_label(text).is_ok();
@@ -289,14 +282,12 @@ impl FieldQuestion {
     }
 
     /// The same question, with no locale stated.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_locale(&self) -> Self {
         Self { field: Arc::new(SchemaField { locale: None, ..SchemaField::clone(&self.field) }), ..self.clone() }
     }
 
     /// The label that says that the image lacks the field, or the tag.
-    #[doc(hidden)]
     pub fn absent_label(&self) -> &'static str {
         match self.field.items() {
             Some(_) => EMPTY_LIST,

@@ -37,7 +37,6 @@ struct Cases {
 }
 
 /// One thing that was assumed in reading a column.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnNote {
     text: String,
@@ -57,7 +56,6 @@ impl ColumnNote {
 
 impl SchemaField {
     /// A note on each thing that was assumed in reading these texts in this format.
-    #[doc(hidden)]
     pub fn describe_assumptions<'a>(
         &self,
         texts: impl IntoIterator<Item = &'a str>,
@@ -92,7 +90,6 @@ impl SchemaField {
     }
 
     /// Whether a text is read as absent, although an image may have these very words as the field's value.
-    #[doc(hidden)]
     pub fn is_assumed_absent(&self, text: &str) -> bool {
         let may_be_printed =
             self.is_free_text() && self.rules.checks_surroundings && !text.eq_ignore_ascii_case("absent");

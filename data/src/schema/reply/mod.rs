@@ -26,7 +26,6 @@ const TYPE_NAMES: [&str; 9] = ["string", "str", "number", "integer", "float", "b
 const REPORTS_ERROR: &str = "it reports an error";
 
 /// What a reply says about the fields.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReplyFields {
     /// By the fields' own names. An optional field that is left out is null.
@@ -46,7 +45,6 @@ type Entries<'a> = Vec<Vec<&'a Node>>;
 
 impl Schema {
     /// `None` if the reply has no whole object.
-    #[doc(hidden)]
     pub fn read_reply(&self, reply: &str) -> Option<ReplyFields> {
         let rules = self.rules();
         let decoded = serde_json::from_str::<String>(reply).ok();

@@ -47,7 +47,7 @@ impl Weights {
     /// Adds the gradients of all variables to `flat`, in layout order.
     /// A variable that the loss does not depend on adds nothing.
     pub fn add_gradients(&self, gradients: &GradStore, flat: &mut [f32]) -> Result<(), CandleError> {
-        check_length("the gradient slab", flat.len(), self.layout.total())?;
+        check_length("the gradient buffer", flat.len(), self.layout.total())?;
         for (entry, var) in self.layout.entries().iter().zip(&self.vars) {
             let Some(gradient) = gradients.get(var) else { continue };
             let values = gradient.to_dtype(DType::F32)?.flatten_all()?.to_vec1::<f32>()?;
@@ -94,5 +94,5 @@ fn check(config: &ModelConfig, layout: &Layout) -> Result<(), EngineError> {
 }
 
 fn check_length(what: &'static str, found: usize, expected: usize) -> Result<(), EngineError> {
-    if found == expected { Ok(()) } else { Err(EngineError::SlabLength { what, found, expected }) }
+    if found == expected { Ok(()) } else { Err(EngineError::BufferLength { what, found, expected }) }
 }

@@ -122,7 +122,7 @@ fn a_connection_waits_for_ranks_tells_of_a_full_disk_and_hears_a_signal() {
     let request = v1::FormGroupRequest { caller: Some(connection.session.caller("")), ..Default::default() };
     fake.inside().missing = vec![1, 2];
     assert_eq!(connection.form_group(&request).unwrap().members, ["learner"]);
-    connection.patience = Duration::from_nanos(1);
+    connection.timeout = Duration::from_nanos(1);
     fake.inside().missing = vec![1, 2];
     assert!(connection.form_group(&request).unwrap_err().to_string().ends_with("missing: 1, 2"));
     assert!(matches!(Group::form(&connection, &options("--world 2")), Err(LearnerError::World { .. })));

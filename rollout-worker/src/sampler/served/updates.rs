@@ -44,7 +44,7 @@ impl Served {
                 let layout = self.parts.frozen.clone();
                 let precision = self.parts.precision;
                 let params = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
-                let weights = Arc::new(PolicyVersion { version: 0, slab: params, digest: frozen.digest.clone() });
+                let weights = Arc::new(PolicyVersion { version: 0, params, digest: frozen.digest.clone() });
                 Ok(Source::Nccl(crate::sampler::transfer::Transfer { device, weights, layout, precision }))
             }
         }
@@ -79,7 +79,7 @@ impl Served {
         *current = None;
 
         let copy = copies.get_or_write(&weights.digest, |dir| {
-            files::write(dir, &self.checkpoint, &self.parts, &weights.slab, self.server.fused_projections())
+            files::write(dir, &self.checkpoint, &self.parts, &weights.params, self.server.fused_projections())
         })?;
         *current = Some(copy.clone());
         Ok(copy)

@@ -19,7 +19,7 @@ async fn relay(relay_seconds: f64) -> Relay {
 }
 
 fn weights(version: u64) -> Arc<PolicyVersion> {
-    Arc::new(PolicyVersion { version, slab: vec![1.0], digest: "digest".into() })
+    Arc::new(PolicyVersion { version, params: vec![1.0], digest: "digest".into() })
 }
 
 fn arriving(cache: &RelayCache, stream: Stream, total: usize) -> Tee {
@@ -53,15 +53,15 @@ async fn twice_its_fanout_read_along_and_are_sent_elsewhere_if_the_source_fails(
     assert_eq!(ask(&relay, "run-2", 1, false).await.unwrap_err().code(), Code::PermissionDenied);
     let readers = futures::future::join_all((0..6).map(|_| ask(&relay, "run-1", 1, false))).await;
     assert_eq!(ask(&relay, "run-1", 1, false).await.unwrap_err().code(), Code::ResourceExhausted);
-    let mut tee = arriving(&relay.shelf, Stream::Whole(1), 5);
+    let mut tee = arriving(&relay.cache, Stream::Whole(1), 5);
     ["abc", "de"].into_iter().for_each(|part| tee.add(&Bytes::from(part)).unwrap());
     tee.finish(None);
     for reader in readers {
         assert_eq!(read(reader).await, (vec![3, 2], Code::Ok));
     }
-    drop(arriving(&relay.shelf, Stream::Whole(2), 5));
+    drop(arriving(&relay.cache, Stream::Whole(2), 5));
     assert_eq!(read(ask(&relay, "run-1", 2, false).await).await, (vec![], Code::Aborted));
-    arriving(&relay.shelf, Stream::Whole(2), 4).finish(Some(&weights(2)));
+    arriving(&relay.cache, Stream::Whole(2), 4).finish(Some(&weights(2)));
     assert_eq!(read(ask(&relay, "run-1", 2, false).await).await, (vec![4], Code::Ok), "from the weights themselves");
 
     let address = relay.url.replace("http://", "");
@@ -77,7 +77,7 @@ async fn twice_its_fanout_read_along_and_are_sent_elsewhere_if_the_source_fails(
 #[tokio::test]
 async fn what_never_comes_is_waited_for_with_signs_of_life() {
     let relay = relay(3.0).await;
-    relay.shelf.hold(&weights(1));
+    relay.cache.hold(&weights(1));
     assert_eq!(read(ask(&relay, "run-1", 1, false).await).await, (vec![4], Code::Ok));
     let (signs, end) = read(ask(&relay, "run-1", 1, true).await).await;
     assert!((2..=5).contains(&signs.len()), "{signs:?} {end}");
@@ -88,7 +88,7 @@ async fn what_never_comes_is_waited_for_with_signs_of_life() {
 async fn the_frozen_weights_stay_with_two_small_versions_or_a_large_one() {
     use Stream::{Delta, Frozen, Whole};
     let retained = async |streams: &[Stream], total| {
-        let cache = relay(1.0).await.shelf.clone();
+        let cache = relay(1.0).await.cache.clone();
         streams.iter().for_each(|s| drop(arriving(&cache, *s, if *s == Frozen { 1 } else { total })));
         streams.iter().copied().filter(|s| cache.get(*s).is_some()).collect::<Vec<_>>()
     };
@@ -103,9 +103,9 @@ async fn the_frozen_weights_stay_with_two_small_versions_or_a_large_one() {
 async fn nothing_is_kept_for_nobody_nor_much_in_memory() {
     assert!(!RelayCache::new(None).keeps(Stream::Frozen, 1), "before its first session");
     let relay = relay(600.0).await;
-    relay.shelf.tee(true).begin(Stream::Frozen, 1, "digest").unwrap();
-    assert!(relay.shelf.get(Stream::Frozen).is_none());
-    let mut tee = arriving(&relay.shelf, Stream::Whole(1), LARGE_VERSION);
+    relay.cache.tee(true).begin(Stream::Frozen, 1, "digest").unwrap();
+    assert!(relay.cache.get(Stream::Frozen).is_none());
+    let mut tee = arriving(&relay.cache, Stream::Whole(1), LARGE_VERSION);
     tee.add(&Bytes::from("abc")).unwrap();
     tee.finish(None);
     assert_eq!(read(ask(&relay, "run-1", 1, false).await).await, (vec![], Code::Aborted));

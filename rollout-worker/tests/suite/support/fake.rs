@@ -92,7 +92,7 @@ impl Running {
             relay_address: String::new(),
             rank: 0,
             world: 1,
-            patience: Duration::from_secs(60),
+            timeout: Duration::from_secs(60),
             reconnect_timeout: Duration::ZERO,
         }
     }
@@ -314,18 +314,13 @@ impl Rollout for Fake {
         Ok(Response::new(v1::LeaseReply::default()))
     }
 
-    async fn submit(&self, request: Request<v1::SubmitRequest>) -> Reply<v1::SubmitReply> {
-        let request = request.into_inner();
-        self.known(request.caller.as_ref())?;
-        self.inside().submissions.push(request);
-        Ok(Response::new(v1::SubmitReply { outcome: v1::SubmitOutcome::Accepted.into(), reason: String::new() }))
-    }
-
     async fn submit_batch(&self, request: Request<v1::SubmitBatchRequest>) -> Reply<v1::SubmitBatchReply> {
         self.inside().calls.push(request.get_ref().submissions.len());
         let mut replies = Vec::new();
         for submission in request.into_inner().submissions {
-            replies.push(self.submit(Request::new(submission)).await?.into_inner());
+            self.known(submission.caller.as_ref())?;
+            self.inside().submissions.push(submission);
+            replies.push(v1::SubmitReply { outcome: v1::SubmitOutcome::Accepted.into(), reason: String::new() });
         }
         Ok(Response::new(v1::SubmitBatchReply { replies }))
     }

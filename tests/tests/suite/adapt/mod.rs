@@ -17,9 +17,9 @@ mod shop;
 mod voters;
 mod warm_start;
 
-use quorum_coordinator::ledger::{Browser, Ledger};
-use quorum_coordinator::questions::teacher_answer::TeacherAnswer;
 use quorum_core::vote::VoteRecord;
+use quorum_labels::teacher_answer::TeacherAnswer;
+use quorum_store::ledger::{Browser, Ledger};
 use quorum_tests::{Cluster, coordinator, repository, stdout};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Replay of the start model's answers to general questions.
 
 use super::{ADAPT, LIMIT, Project};
-use quorum_coordinator::ledger::Ledger;
+use quorum_store::ledger::Ledger;
 use quorum_tests::{executable, repository, stdout};
 use serde_json::{Value, json};
 use std::collections::HashSet;

@@ -161,7 +161,7 @@ fn training_takes_up_a_spreadsheet_and_says_so_but_never_sees_labels_for_audits(
         Vec::from_iter(teacher_answers(&project.at("reviewed"), "pool").into_iter().filter(|(_, l)| l.is_by_person()));
     for (row, label) in &by_person {
         let response = label.response.as_ref().unwrap();
-        assert!(response.paid, "{label:?}");
+        assert!(response.is_rewarded, "{label:?}");
         assert!(response.text.to_lowercase().contains(["red", "green", "teal"][*row as usize % 3]), "{label:?}");
     }
     assert_eq!(by_person.len(), 8);

@@ -2,8 +2,8 @@
 
 use super::{LIMIT, Project, ROWS, pseudo_labels, teacher_answers};
 use itertools::Itertools;
-use quorum_coordinator::ledger::Browser;
 use quorum_core::vote::VoteRecord;
+use quorum_store::ledger::Browser;
 use quorum_tests::{executable, stdout};
 use serde_json::{Value, json};
 use std::fs;
@@ -77,7 +77,7 @@ fn a_run_with_two_voters_that_is_killed_ends_with_the_same_weights() {
 }
 
 fn answered(run: &std::path::Path, kind: &str) -> bool {
-    let history = quorum_coordinator::ledger::Ledger::inspect(&run.join("ledger.db"));
+    let history = quorum_store::ledger::Ledger::inspect(&run.join("ledger.db"));
     history.is_ok_and(|history| history.evals.iter().any(|row| row.purpose.contains(kind)))
 }
 

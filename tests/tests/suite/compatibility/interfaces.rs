@@ -1,10 +1,9 @@
 //! Flags, configuration, metrics and the protocol.
 
-use crate::compatibility::{RELEASES, assert_preserved, fixtures, leaves, snapshots};
+use crate::compatibility::{LAST_RELEASE, assert_preserved, fixtures, leaves, read_interface};
 use clap::{Arg, Command, CommandFactory};
 use quorum_tests::{coordinator, repository, stdout};
 use serde_json::Value;
-use std::collections::HashMap;
 use std::path::Path;
 
 fn command_facts(path: &str, command: &Command, facts: &mut Vec<String>) {
@@ -45,24 +44,16 @@ fn commands_and_flags_are_kept() {
         command.build();
         command_facts(name, &command, &mut facts);
     }
-    assert_preserved(snapshots("flags.txt").concat().lines(), &facts);
+    assert_preserved(read_interface("flags.txt").lines(), &facts);
 }
 
 #[test]
 fn keys_and_defaults_are_kept() {
-    let mut outputs = HashMap::new();
-    for snapshot in snapshots("config.toml") {
-        assert_defaults(&toml::from_str(&snapshot).unwrap(), &mut outputs);
-    }
-}
-
-/// `outputs` keeps what `config` printed for each list of arguments, since most lists are in every snapshot.
-fn assert_defaults(tables: &Value, outputs: &mut HashMap<String, String>) {
+    let tables: Value = toml::from_str(&read_interface("config.toml")).unwrap();
     for (arguments, differences) in tables.as_object().unwrap() {
         let mut expected = leaves(&tables["--model m --data d"]);
         expected.extend(leaves(differences));
-        let print = || stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
-        let printed = outputs.entry(arguments.clone()).or_insert_with(print);
+        let printed = stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
         let mut now =
             leaves(&toml::from_str(&printed.replace(&format!("\"{}/", repository().display()), "\"")).unwrap());
         for value in now.values_mut() {
@@ -71,9 +62,6 @@ fn assert_defaults(tables: &Value, outputs: &mut HashMap<String, String>) {
                 *value = format!("\"assets/{file}");
             }
         }
-        // New runs may follow newer rules, since a stored run keeps its own.
-        let version = |text: &String| text.parse::<u32>().ok();
-        expected.retain(|key, then| !(key.ends_with(".rules") && now.get(key).and_then(version) > version(then)));
         let fact = |(key, value)| format!("config {arguments}: {key} = {value}");
         assert_preserved(expected.into_iter().map(fact), &now.into_iter().map(fact).collect::<Vec<_>>());
     }
@@ -82,7 +70,7 @@ fn assert_defaults(tables: &Value, outputs: &mut HashMap<String, String>) {
 #[test]
 fn metrics_are_kept() {
     let facts = quorum_core::metric::ALL.iter().map(|m| format!("{} {:?} {:?}", m.name, m.kind, m.labels));
-    assert_preserved(snapshots("metrics.txt").concat().lines(), &facts.collect::<Vec<_>>());
+    assert_preserved(read_interface("metrics.txt").lines(), &facts.collect::<Vec<_>>());
 }
 
 fn proto_facts(dir: &Path) -> Vec<String> {
@@ -107,6 +95,6 @@ fn proto_facts(dir: &Path) -> Vec<String> {
 
 #[test]
 fn rpcs_and_their_fields_are_kept() {
-    let released = RELEASES.iter().flat_map(|release| proto_facts(&fixtures(release)));
+    let released = proto_facts(&fixtures(LAST_RELEASE));
     assert_preserved(released, &proto_facts(&repository().join("proto/proto/quorum/v1")));
 }

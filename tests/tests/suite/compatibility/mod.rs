@@ -1,4 +1,4 @@
-//! What the releases offered and stored keeps working. Their snapshots are in `tests/fixtures`, by commit.
+//! What the last release offered, and what any release stored, keeps working. `tests/fixtures` has it, by commit.
 
 mod documents;
 mod fields;
@@ -12,20 +12,22 @@ mod stored_run;
 
 use std::path::PathBuf;
 
-/// The releases that have snapshots, oldest first.
-const RELEASES: [&str; 5] = ["8061c0e", "c5e8fb0b", "1594bb59", "31eb2b64", "ab15acfe"];
+/// The release whose interface is checked.
+const LAST_RELEASE: &str = "ab15acfe";
 
 fn fixtures(release: &str) -> PathBuf {
     quorum_tests::repository().join("tests/fixtures").join(release)
 }
 
-/// The snapshot of this name from each release.
-fn snapshots(name: &str) -> [String; RELEASES.len()] {
-    RELEASES.map(|release| std::fs::read_to_string(fixtures(release).join(name)).expect("the snapshot is there"))
+/// A part of the last release's interface.
+fn read_interface(name: &str) -> String {
+    std::fs::read_to_string(fixtures(LAST_RELEASE).join(name)).expect("the snapshot is there")
 }
 
 /// Parts of the facts that have changed on purpose. The changelog gives their upgrade steps.
-const CHANGED: [&str; 5] = [
+const CHANGED: &[&str] = &[
+    "quorum.v1.Rollout.Submit:",
+    ".rules =",
     "#model: .run.epochs =",
     "#model: .replay.share =",
     "export --dtype default",

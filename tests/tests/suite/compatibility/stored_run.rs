@@ -1,10 +1,9 @@
 //! A run directory that release 8061c0e wrote is served, viewed, resumed and exported.
 
-use crate::compatibility::{assert_preserved, fixtures, leaves, snapshots};
-use quorum_coordinator::questions::evaluate::{EvalMetrics, Gains};
+use crate::compatibility::{assert_preserved, fixtures, leaves, read_interface};
 use quorum_core::digest::sha256_hex;
 use quorum_tests::{Cluster, coordinator, copy_dir, repository, stdout};
-use serde_json::{Value, from_value};
+use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -62,7 +61,7 @@ fn routes_are_kept() {
     let waiting = Cluster::resume(&run_in(scratch.path()), 0);
     let endpoints: Value = waiting
         .wait_for("its address", LIMIT, |dir| serde_json::from_slice(&fs::read(dir.join("endpoints.json")).ok()?).ok());
-    snapshots("routes.txt").concat().lines().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
+    read_interface("routes.txt").lines().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
 }
 
 #[test]
@@ -73,7 +72,7 @@ fn it_is_viewed_and_exported_as_it_was_left() {
     let address = view
         .wait_for("its address", LIMIT, |_| Some(view.log().split_once("http://")?.1.split_once('/')?.0.to_owned()));
     for line in
-        snapshots("routes.txt").concat().lines().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route)))
+        read_interface("routes.txt").lines().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route)))
     {
         assert_served(&address, line);
     }
@@ -97,9 +96,6 @@ fn it_resumes_to_the_weights_and_fields_of_the_release() {
     for file in ["metrics.jsonl", "eval-before.jsonl"] {
         assert_preserved(fields(&last_line(&released().join("run").join(file))), &fields(&last_line(&dir.join(file))));
     }
-    assert_t03_aliases(&report["eval"], &expected["eval"]);
-    let question = last_line(&dir.join("eval-after.jsonl"));
-    assert_eq!(question["correct_t03"], question["correct_cool"].as_u64().unwrap());
 
     stdout(coordinator(&["export"]).arg(&dir).arg("--to").arg(&model));
     assert_eq!(sha256_hex(&fs::read(model.join("model.safetensors")).unwrap()), EXPORT_SHA256);
@@ -120,21 +116,4 @@ fn it_keeps_the_data_and_answer_rules_that_it_began_with() {
         )
     };
     assert_preserved(facts(&snapshot("options-rescore.json")), &facts(&rescored));
-}
-
-/// `now` has both names of each field, and is read like an evaluation with only one of them.
-fn assert_t03_aliases(now: &Value, cool: &Value) {
-    let t03: Value = serde_json::from_str(&cool.to_string().replace("_cool", "_t03")).expect("JSON");
-    // The release's intervals are too narrow for so few questions, so only their field names are compared.
-    let fact =
-        |(field, value): (String, _)| if field.contains("interval") { field } else { format!("{field} = {value}") };
-    let facts = |eval| leaves(eval).into_iter().map(fact).collect::<Vec<_>>();
-    let read = |eval: &Value| -> (EvalMetrics, Gains) {
-        (from_value(eval["after"].clone()).expect("figures"), from_value(eval["gain"].clone()).expect("gains"))
-    };
-    for older in [cool, &t03] {
-        assert_preserved(facts(older), &facts(now));
-        assert_eq!(read(older), read(cool));
-    }
-    assert_eq!(read(now).0.mean_cool, read(cool).0.mean_cool);
 }

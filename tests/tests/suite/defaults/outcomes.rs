@@ -54,7 +54,7 @@ fn a_run_with_int8_is_tested_without_it() {
     let list_responses = |name: &str, int8: &str| {
         let sets = [&run[..], &["train.lora.rank=4", "view.count=1", "eval.questions=48", int8]].concat();
         lab.train_as(name, &sets).expect(0, "");
-        let history = quorum_coordinator::ledger::Ledger::inspect(&lab.at(name).join("ledger.db")).unwrap();
+        let history = quorum_store::ledger::Ledger::inspect(&lab.at(name).join("ledger.db")).unwrap();
         let of_start_model =
             history.evals.into_iter().filter(|row| row.purpose.starts_with("eval") && row.version == 0);
         std::collections::BTreeSet::from_iter(of_start_model.map(|row| (row.row, row.purpose, row.outcome)))

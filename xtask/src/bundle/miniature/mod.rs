@@ -145,7 +145,7 @@ fn pictures(dir: &Path, part: &str) -> Result<Vec<Picture>> {
 
 impl Style {
     fn apply(self, image: &ImageBytes, draw: &mut Draw) -> Result<ImageBytes> {
-        let mut changed = image::load_from_memory(&image.bytes)?.into_rgb8();
+        let mut changed = image::load_from_memory(&image.load()?)?.into_rgb8();
         match self {
             Self::Speckled(rotate_degrees) => {
                 let turn = AugmentationConfig {

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 impl Review {
     /// As [`Self::next`], but a doubtful cell is one of the document that has the most doubt in all.
-    #[doc(hidden)]
     pub fn find_next_document(&self, random: f64) -> Option<(u64, Origin)> {
         let (row, origin) = self.next(random)?;
         if origin == Origin::Random {
@@ -33,7 +32,6 @@ impl Review {
     }
 
     /// The lists that the voters gave for a cell.
-    #[doc(hidden)]
     pub fn find_lists(&self, row: u64) -> &[CastList] {
         self.by_row.get(&row).and_then(|index| self.lists.get(index)).map_or(&[], |list| &list.cast)
     }

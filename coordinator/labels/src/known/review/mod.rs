@@ -27,7 +27,6 @@ use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashMap};
 
 /// A person who skips more than this share of the review's rows may be answering only the wrong ones.
-#[doc(hidden)]
 pub const MAX_SKIPPED: f64 = 0.2;
 
 /// The rows of one pool: first its items, then the rows of earlier runs that serve it.

@@ -4,7 +4,6 @@ use super::{Item, Review};
 use crate::table::NO_ANSWER;
 
 /// A row that nobody has labelled, and whose label followed the decisions on others.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct ChangedLabel {
     pub row: u64,
@@ -13,7 +12,6 @@ pub struct ChangedLabel {
 }
 
 /// How many of a pool's spot checks were right.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SpotChecks {
     /// One of the pool's rows, if they all ask the same.
@@ -27,13 +25,11 @@ pub struct SpotChecks {
 
 impl Review {
     /// The labels that the last call of [`Self::decide`] changed.
-    #[doc(hidden)]
     pub fn list_latest_changes(&self) -> Vec<ChangedLabel> {
         self.list_changes(|item| item.previous)
     }
 
     /// The labels that all decisions together changed.
-    #[doc(hidden)]
     pub fn list_all_changes(&self) -> Vec<ChangedLabel> {
         self.list_changes(|item| item.label_free)
     }
@@ -54,7 +50,6 @@ impl Review {
     /// One for each pool that has spot checks. These are all labelled rows that the random draw has reached, also those
     /// that were shown earlier for being doubtful. Without them, the sample would be too easy. A person who skips
     /// many rows leaves no sample.
-    #[doc(hidden)]
     pub fn grade_spot_checks(&self) -> Vec<SpotChecks> {
         if self.skips_much() {
             return Vec::new();
@@ -78,7 +73,6 @@ impl Review {
     }
 
     /// Whether one voter gave every label, with neither scores nor samples that could show a doubt.
-    #[doc(hidden)]
     pub fn has_lone_voter(&self) -> bool {
         self.pools.iter().any(|pool| pool.has_lone_voter)
             && self.pools.iter().all(|pool| pool.has_lone_voter || !pool.has_answers)

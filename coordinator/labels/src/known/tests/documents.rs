@@ -34,7 +34,7 @@ fn make_pool() -> TestPool {
 fn the_interval_holds_although_errors_come_by_the_document() {
     let TestPool { inputs, answered } = make_pool();
     let labelled = pooled_and_fused(&inputs, &inputs.config, &answered).unwrap();
-    let mut review = Review::new(&inputs, &inputs.config, &answered, &labelled.lessons, None).unwrap();
+    let mut review = Review::new(&inputs, &inputs.config, &answered, &labelled.labels, None).unwrap();
     let mut held = 0;
     for seed in 0..DRAWS {
         let mut labels = Vec::new();

@@ -82,13 +82,13 @@ impl TestPool {
     /// Checks that every row gets a label, so that no test passes for want of rows.
     fn run_stages(&self) -> Labelled {
         let labelled = pooled_and_fused(&self.inputs, &self.inputs.config, &self.answered).unwrap();
-        assert_eq!(labelled.lessons.len(), self.answered.len());
+        assert_eq!(labelled.labels.len(), self.answered.len());
         labelled
     }
 
     fn review(&self, labelled: &Labelled) -> Review {
         let fusion = labelled.fusion.as_ref();
-        let review = Review::new(&self.inputs, &self.inputs.config, &self.answered, &labelled.lessons, fusion).unwrap();
+        let review = Review::new(&self.inputs, &self.inputs.config, &self.answered, &labelled.labels, fusion).unwrap();
         assert_eq!(review.guesses().count(), self.answered.len());
         review
     }
@@ -105,7 +105,7 @@ impl TestPool {
 }
 
 fn count_wrong(labelled: &Labelled) -> usize {
-    labelled.lessons.iter().filter(|(row, label)| label.answer() != Some(NAMES[*row as usize % 4])).count()
+    labelled.labels.iter().filter(|(row, label)| label.answer() != Some(NAMES[*row as usize % 4])).count()
 }
 
 fn count_errors(review: &Review) -> usize {
@@ -120,7 +120,7 @@ fn corrections_new_answers_and_none_of_these_spread_once_two_labels_bear_that_ou
     assert_eq!(count_wrong(&pool.relabel([])), 40);
     for (said, expected) in [("PLUM", Some("plum")), ("damson", Some("damson")), ("None of these", None)] {
         let labelled = pool.relabel([(2, said), (6, said)]);
-        for (row, label) in &labelled.lessons {
+        for (row, label) in &labelled.labels {
             let expected = [Some("apple"), Some("pear"), expected, Some("apple")][*row as usize % 4];
             assert_eq!((label.answer(), label.is_by_person()), (expected, [2, 6].contains(row)), "row {row}");
             assert_eq!(label.vote.winner().map(|winner| &*winner.example), expected, "the reward of row {row}");
@@ -156,13 +156,13 @@ fn known_labels_overrule_a_consistent_voter_that_is_wrong_but_not_a_share_set_by
 #[test]
 fn a_persons_rows_are_kept_whatever_the_filters_say() {
     let mut pool = TestPool::new(40, 3.0, &["pool.keep=0.2", "vote.band_low=0.5"], noisy(2.0));
-    let mut lessons = pool.relabel([]).lessons;
-    lessons.retain(|(_, label)| !label.is_trained_on());
-    let dropped = Vec::from_iter(lessons[..9].iter().map(|(row, _)| *row as usize));
+    let mut labels = pool.relabel([]).labels;
+    labels.retain(|(_, label)| !label.is_trained_on());
+    let dropped = Vec::from_iter(labels[..9].iter().map(|(row, _)| *row as usize));
     pool.answered[dropped[0]].1.ballots = vec![Ballot::abstention("no"); 2];
     let labelled = pool.relabel(dropped.iter().map(|&row| (row, NAMES[row % 4])));
-    assert!(dropped.iter().all(|&row| labelled.lessons[row].1.reason().unwrap() == "kept: a person's label"));
-    let others = labelled.lessons.iter().filter(|(_, label)| label.is_trained_on() && !label.is_by_person()).count();
+    assert!(dropped.iter().all(|&row| labelled.labels[row].1.reason().unwrap() == "kept: a person's label"));
+    let others = labelled.labels.iter().filter(|(_, label)| label.is_trained_on() && !label.is_by_person()).count();
     assert!((4..=8).contains(&others), "{others}");
 }
 
@@ -188,7 +188,7 @@ fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
     let before = pool.relabel([]);
     let mut labels = Vec::new();
     let mut review = pool.review(&before);
-    assert!(before.lessons.iter().all(|(row, label)| review.guess(*row).unwrap().answer == label.answer()));
+    assert!(before.labels.iter().all(|(row, label)| review.guess(*row).unwrap().answer == label.answer()));
     pool.review_rows(&mut review, &mut labels, 30, 0.25);
     labels.truncate(24);
     review.decide(&labels);
@@ -197,7 +197,7 @@ fn a_review_shows_what_a_run_then_uses_and_an_undo_leaves_no_trace() {
     let after = pool.run_stages();
     let mut again = pool.review(&after);
     again.decide(&labels);
-    for (row, label) in &after.lessons {
+    for (row, label) in &after.labels {
         let guess = review.guess(*row).unwrap();
         assert_eq!(
             (guess.answer, guess.confidence, again.guess(*row)),

@@ -21,8 +21,8 @@ fn with_files(files: [(&str, f64); 3], rules: &str) -> TestPool {
 }
 
 fn corrections(labelled: &Labelled) -> Vec<(usize, &'static str)> {
-    let truth = (0..labelled.lessons.len()).map(|row| (row, NAMES[row % 4]));
-    truth.filter(|&(row, name)| labelled.lessons[row].1.answer() != Some(name)).collect()
+    let truth = (0..labelled.labels.len()).map(|row| (row, NAMES[row % 4]));
+    truth.filter(|&(row, name)| labelled.labels[row].1.answer() != Some(name)).collect()
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn the_prior_is_corrected_where_a_models_scores_divide_a_files_vote() {
 fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
     let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)], NEWEST);
     let before = pool.relabel([]);
-    let is_easy = |row: &usize| before.lessons[*row].1.confidence() > 0.99;
+    let is_easy = |row: &usize| before.labels[*row].1.confidence() > 0.99;
     let easy = (0..ROWS).filter(is_easy).take(50).map(|row| (row, NAMES[row % 4]));
     assert_eq!(count_wrong(&pool.relabel(corrections(&before).into_iter().chain(easy))), 0);
 }
@@ -180,7 +180,7 @@ fn free_text_keeps_the_spelling_of_its_own_row() {
     }
     for labelled in [pool.relabel([]), pool.relabel([(0, "Williams")])] {
         let review = pool.review(&labelled);
-        for (row, label) in &labelled.lessons {
+        for (row, label) in &labelled.labels {
             let found = [label.answer(), label.ballots[0].answer(), review.guess(*row).unwrap().answer];
             assert_eq!(found, [Some(given[*row as usize % 8]); 3]);
         }
@@ -213,7 +213,7 @@ fn an_earlier_runs_corrections_reach_a_handful_of_new_images() {
 #[test]
 fn the_notes_count_what_each_step_changed() {
     let labelled = TestPool::new(120, 3.0, &[], noisy(2.0)).relabel([]);
-    let changed = labelled.lessons.iter().filter(|(_, label)| label.answer() != label.ballots[0].answer()).count();
+    let changed = labelled.labels.iter().filter(|(_, label)| label.answer() != label.ballots[0].answer()).count();
     assert!(changed > 1);
     let expected = [
         "the vote differs from a in 0 labels".to_owned(),

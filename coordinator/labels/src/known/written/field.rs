@@ -20,7 +20,6 @@ pub(super) fn read_label(
 ///
 /// # Errors
 /// The text is no value of the column.
-#[doc(hidden)]
 pub fn read_item_cell(column: &FieldQuestion, text: &str) -> Result<String, String> {
     match read_value(column, text, |_| None).map_err(|unclear| unclear.to_string())? {
         Some(label) => Ok(label),
@@ -88,7 +87,6 @@ pub fn has_stray_letter(question: &FieldQuestion, text: &str) -> bool {
 }
 
 /// The refusal of a number or a date that can be read in two ways.
-#[doc(hidden)]
 pub fn refuse_as_ambiguous(question: &FieldQuestion, text: &str) -> UnclearLabel {
     // As labels, even numbers with three decimals have one meaning.
     let meanings = question.field.list_meanings(text).join(" or ");

@@ -112,7 +112,6 @@ fn letter_set(text: &str) -> u32 {
 }
 
 /// Whether people write this to judge a label rather than to give one.
-#[doc(hidden)]
 pub fn is_remark(text: &str) -> bool {
     let folded = fold(text);
     let word = folded.trim_end_matches(|c: char| !c.is_alphanumeric() && !SIGNS.contains(&c));

@@ -6,8 +6,6 @@ mod pictures;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::unusual::*;
-
 use super::sample::some;
 use quorum_core::config::{self, AnswerForm, DataSection, GroundTruth, ObjectiveKind, RunConfig};
 use quorum_core::objective::Correction;

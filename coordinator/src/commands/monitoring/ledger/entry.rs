@@ -48,7 +48,7 @@ impl GroupEntry {
     pub fn from_teacher_answer(row: &EvalRow) -> anyhow::Result<Self> {
         let TeacherAnswer { vote, response, .. } = row.read()?;
         let rewards = match &response {
-            Some(stored) if stored.paid => reward_only(stored.sample, vote.pool()),
+            Some(stored) if stored.is_rewarded => reward_only(stored.sample, vote.pool()),
             _ => Vec::new(),
         };
 

@@ -86,26 +86,26 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
     };
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.
-        advice::suggest_better_recipe(options, &request, &prepared.material);
+        advice::suggest_better_recipe(options, &request, &prepared.inputs);
     }
 
     if !is_complete(&prepared) {
         layout::warn_of_dropped_hook(prepared.dir.path(), options);
     }
     layout::save(&prepared.dir, options)?;
-    plan_stages(options, &prepared.material);
+    plan_stages(options, &prepared.inputs);
     let missing = MissingAnswers::find(options, &prepared);
     if missing.replay || missing.ballots {
         // The runs in which these models answer listen at the same addresses.
         drop(sockets);
-        announce_dashboard(&prepared.material.config);
+        announce_dashboard(&prepared.inputs.config);
         let run_dir = Some(prepared.dir.path()).filter(|_| options.workers == 0);
-        join_lines::announce_early(&prepared.material.config, &prepared.run_id, run_dir, options)?;
+        join_lines::announce_early(&prepared.inputs.config, &prepared.run_id, run_dir, options)?;
         prepared = match missing.collect(options, prepared, &replay_sources, voters, &mut preemption).await? {
             ControlFlow::Continue(prepared) => prepared,
             ControlFlow::Break(exit_code) => return Ok(exit_code),
         };
-        sockets = bind(&prepared.material.config.cluster)?;
+        sockets = bind(&prepared.inputs.config.cluster)?;
     }
     prepared = fit_limit_to_labels(prepared).await?;
     replay::attach(&mut prepared, &replay_sources)?;
@@ -115,7 +115,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         for warning in prepared.notes.iter().filter(|note| note.starts_with("warning:")) {
             logging::notify(warning);
         }
-        write_and_print_report(&prepared.material, &prepared.dir, options, None).await?;
+        write_and_print_report(&prepared.inputs, &prepared.dir, options, None).await?;
         // They may have missed steps, or be new.
         finish_trackers(start_trackers(&prepared), &end).await?;
         if end == RunEnd::Complete {
@@ -141,7 +141,7 @@ async fn prepare_resumed(request: &RunRequest, config: RunConfig) -> anyhow::Res
 /// How the run ended before this command, unless it is to go on. Only `resume` lets the sentinel judge anew.
 fn find_earlier_end(options: &RunOptions, prepared: &Prepared) -> Option<RunEnd> {
     let is_complete = is_complete(prepared);
-    let is_overruled = prepared.material.config.sentinel.on_trip == OnTrip::Note;
+    let is_overruled = prepared.inputs.config.sentinel.on_trip == OnTrip::Note;
     match prepared.history.halted() {
         Some(why) if !is_overruled && (options.go_on || is_complete) => Some(RunEnd::Halted(why.to_owned())),
         _ => is_complete.then_some(RunEnd::Complete),
@@ -157,7 +157,7 @@ async fn train(
     bucket: Option<Bucket>,
     preemption: &mut Signal,
 ) -> anyhow::Result<ExitCode> {
-    let inputs = prepared.material.clone();
+    let inputs = prepared.inputs.clone();
     let dir = prepared.dir.clone();
     let progress = Arc::new(Progress::new(options.progress));
     let mirror = match bucket {
@@ -268,7 +268,7 @@ impl MissingAnswers {
 
 /// Starts mirroring the run to a bucket.
 async fn start_mirror(bucket: Bucket, prepared: &Prepared) -> anyhow::Result<Mirror> {
-    let keep = prepared.material.config.checkpoint.keep;
+    let keep = prepared.inputs.config.checkpoint.keep;
     Ok(Mirror::start(bucket, &prepared.dir, &prepared.run_id, prepared.epoch, keep).await?)
 }
 

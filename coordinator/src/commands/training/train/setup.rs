@@ -155,7 +155,7 @@ pub(super) async fn fit_limit_to_labels(mut prepared: Prepared) -> anyhow::Resul
     let mut notes = std::mem::take(&mut prepared.notes);
     notes.push(format!(
         "responses of at most {} tokens instead of {}, because the labels are long (rollout.max_new_tokens)",
-        config.rollout.max_new_tokens, prepared.material.config.rollout.max_new_tokens
+        config.rollout.max_new_tokens, prepared.inputs.config.rollout.max_new_tokens
     ));
     let request = RunRequest { resume: Some(prepared.dir.path().to_owned()), ..RunRequest::default() };
     drop(prepared);
@@ -195,7 +195,7 @@ pub(super) fn add_sampling_notes(options: &RunOptions, prepared: &mut Prepared) 
     if !options.engine_url.is_empty() {
         prepared.notes.push(quorum_server::run::SERVED.to_owned());
     }
-    if prepared.material.config.rollout.partial {
+    if prepared.inputs.config.rollout.partial {
         prepared.notes.push(PARTIAL_NOTE.to_owned());
     }
 }

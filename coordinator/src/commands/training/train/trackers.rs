@@ -7,7 +7,7 @@ use quorum_store::record::trackers::{Ending, Trackers};
 
 /// `None` if the run reports to no tracker.
 pub(super) fn start_trackers(prepared: &Prepared) -> Option<Trackers> {
-    let config = &prepared.material.config;
+    let config = &prepared.inputs.config;
     (!config.run.report_to.is_empty()).then(|| Trackers::start(config, prepared.dir.path(), &prepared.run_id))
 }
 

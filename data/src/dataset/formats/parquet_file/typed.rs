@@ -55,7 +55,6 @@ fn keep_large_floats(cell: Cell) -> Cell {
 }
 
 /// What a file's schema says about a value, or about each item of a list. By default, nothing.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ParquetType<'a>(Option<&'a Type>);
 

@@ -69,7 +69,7 @@ fn replay_asks_general_questions_instead_of_the_schemas() {
     let project = project();
     let line = format!("{TRAIN} {VOTED} --recipe ensemble_replay");
     let replayed = project.train("replayed", &line);
-    let history = quorum_coordinator::ledger::Ledger::inspect(&project.at("replayed/ledger.db")).unwrap();
+    let history = quorum_store::ledger::Ledger::inspect(&project.at("replayed/ledger.db")).unwrap();
     assert!(history.meta["replay"].contains("What texture does it have?") && !history.meta["replay"].contains("JSON"));
     assert_ne!(replayed, project.train("plain", &format!("{line} --set replay.share=0 --set teacher.run=replayed")));
 }

@@ -3,7 +3,7 @@
 use super::{LABEL, Project};
 use crate::adapt::LIMIT;
 use crate::review_page::Page;
-use quorum_coordinator::ledger::Ledger;
+use quorum_store::ledger::Ledger;
 use quorum_tests::Cluster;
 use serde_json::Value;
 use std::fs;
