@@ -2,7 +2,7 @@
 # with executables of its own, since other builds must not change them in the middle, and leaves no process behind.
 bin=${QUORUM_BIN:-target/release}
 if [ -z "${QUORUM_BIN:-}" ]; then
-  cargo build --release -q -p quorum-coordinator -p quorum-rollout-worker
+  cargo build --release -q -p quorum-cli -p quorum-rollout-worker
   cargo build --release -q -p quorum-learner --features mpi
 fi
 if [ "${ranks:-2}" != 1 ]; then

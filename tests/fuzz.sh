@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Searches for inputs that end a process, overflow a number, take more than 20 s or ask for more than 2 GB: libFuzzer, by way of bolero, on the targets of coordinator/tests/suite/fuzz.
+# Searches for inputs that end a process, overflow a number, take more than 20 s or ask for more than 2 GB: libFuzzer, by way of bolero, on the targets of cli/tests/suite/fuzz.
 # usage: tests/fuzz.sh [TARGET…]    all by default, FUZZ_SECONDS (60) each. Needs a C++ compiler.
 #
 # Corpora grow in target/fuzzing. An input that is found belongs into tests/fixtures/fuzz/TARGET/, where the ordinary tests read it.
@@ -11,7 +11,7 @@ flags="--cfg fuzzing --cfg fuzzing_libfuzzer -Cpasses=sancov-module"
 for option in level=4 inline-8bit-counters pc-table trace-compares; do flags+=" -Cllvm-args=-sanitizer-coverage-$option"; done
 # Cargo also links the coordinator's executable, which has no libFuzzer and is not run. With --target build scripts get none of these flags.
 flags+=" -Clink-arg=-Wl,--unresolved-symbols=ignore-all"
-TESTS=$(RUSTFLAGS=$flags cargo test --profile fuzz --target host-tuple -p quorum-coordinator --test suite --no-run --message-format json-render-diagnostics |
+TESTS=$(RUSTFLAGS=$flags cargo test --profile fuzz --target host-tuple -p quorum-cli --test suite --no-run --message-format json-render-diagnostics |
   sed -nE 's/.*"executable":"([^"]*\/suite-[^"]*)".*/\1/p')
 # libFuzzer ends its process without removing anything.
 TMPDIR=$(mktemp -d)

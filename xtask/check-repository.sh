@@ -31,7 +31,7 @@ if git grep -nE '\bfn of[(<]' -- '*.rs'; then say "name a function with a verb, 
 # Sources that documents and lists name must be there.
 while IFS= read -r path; do
   [[ $path == */NAME.rs || -e $path ]] || say "$path is named somewhere and is not there"
-done < <(git grep -hoE '\b(core|fabric|cluster|proto|data|model|engine|coordinator|learner|rollout-worker|bench|xtask)/(src|tests)/[A-Za-z0-9_/.-]*[A-Za-z0-9_]' -- '*.md' '*.txt' '*.sh' .ci | sort -u)
+done < <(git grep -hoE '\b(core|fabric|cluster|proto|data|model|engine|hub|cli|coordinator|learner|rollout-worker|bench|xtask)/(src|tests)/[A-Za-z0-9_/.-]*[A-Za-z0-9_]' -- '*.md' '*.txt' '*.sh' .ci | sort -u)
 if cargo tree -q -p quorum-engine -e normal --prefix none | grep -E '^(tonic|prost|hyper|tokio) '; then say "the engine must not compile the network"; fi
 [ "$fail" -eq 0 ] && echo "repository rules: ok"
 exit "$fail"

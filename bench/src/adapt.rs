@@ -4,8 +4,8 @@
 use anyhow::{Context, ensure};
 use quorum_core::answer::{Grader, Notation};
 use quorum_data::{Dataset, OpenOptions};
-use quorum_labels::comparison::{JUDGEMENTS, Judgement, Tally, differ};
-use quorum_labels::outcome::Level;
+use quorum_votes::comparison::{JUDGEMENTS, Judgement, Tally, differ};
+use quorum_votes::outcome::Level;
 use std::path::{Path, PathBuf};
 
 const DRAWS: u64 = 100;

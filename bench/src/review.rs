@@ -2,13 +2,13 @@
 
 use anyhow::Context;
 use quorum_core::config::load_resolved;
-use quorum_labels::inputs::RunInputs;
-use quorum_labels::interval::{SCORE, interval};
-use quorum_labels::known::{KnownLabel, Review};
 use quorum_preflight::prepare::labelled_run::under_review;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::journal::write_lines;
 use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_votes::inputs::RunInputs;
+use quorum_votes::interval::{SCORE, interval};
+use quorum_votes::known::{KnownLabel, Review};
 use std::collections::HashMap;
 use std::path::PathBuf;
 

@@ -1,15 +1,13 @@
-//! The command line of `quorum`. It never runs the model itself.
+//! A running coordinator: the run actor, its gRPC services and dashboard, published weights, child processes and
+//! traces.
 
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod answers;
-pub mod commands;
-mod forms;
-mod general;
-mod labelling;
-mod models;
-mod options;
-mod runs;
-pub mod show;
-mod voters;
+pub mod authority;
+pub mod launcher;
+pub mod run;
+pub mod service;
+pub mod trace;
+pub mod web;
+pub mod weights;

@@ -11,7 +11,7 @@ log=target/cuda/build.log
 folder=target/cuda/build/release
 
 nice -n 10 cargo build --release --target-dir target/cuda/build \
-    -p quorum-coordinator -p quorum-learner -p quorum-rollout-worker -p quorum-engine \
+    -p quorum-cli -p quorum-learner -p quorum-rollout-worker -p quorum-engine \
     --features quorum-coordinator/hub,quorum-learner/cuda,quorum-learner/nccl,quorum-rollout-worker/cuda,quorum-rollout-worker/nccl,quorum-engine/cuda,quorum-engine/nccl \
     --bins --example gpu_kernels --example gpu_speed --example parity --example nccl_check 2>&1 | tee "$log" >&2
 if grep -q '^warning' "$log"; then

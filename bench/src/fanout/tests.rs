@@ -5,11 +5,11 @@ use super::cluster::{Cluster, join};
 use super::proxy::Fault;
 use quorum_cluster::member::LinkOptions;
 use quorum_cluster::weights::{Fetched, Sink as _, fetch_weights};
+use quorum_coordinator::weights::fanout::Whence;
 use quorum_core::digest::{f32_to_le, sha256_hex};
 use quorum_core::seed::Stream as Random;
 use quorum_proto::v1;
 use quorum_proto::v1::relay_server::{Relay, RelayServer};
-use quorum_server::weights::fanout::Whence;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio_stream::StreamExt as _;
@@ -178,8 +178,8 @@ async fn a_liar_is_found_out_named_and_not_asked_again() {
     // The liar claims to hold the version and to relay it.
     cluster.weights.fanout.locate(
         "liar",
-        quorum_server::weights::fanout::Item::Version(1),
-        quorum_server::weights::fanout::Form::Whole,
+        quorum_coordinator::weights::fanout::Item::Version(1),
+        quorum_coordinator::weights::fanout::Form::Whole,
         1,
         false,
     );

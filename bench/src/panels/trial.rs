@@ -6,11 +6,11 @@ use quorum_core::config;
 use quorum_core::vote::vote;
 use quorum_data::Record;
 use quorum_data::schema::ABSENT;
-use quorum_labels::inputs::{Model, RunInputs};
-use quorum_labels::known::{KnownLabel, Origin, Review};
-use quorum_labels::pool::{encoded, pooled_and_fused};
-use quorum_labels::teacher_answer::{Ballot, TeacherAnswer};
 use quorum_preflight::prepare::unlabelled_data;
+use quorum_votes::inputs::{Model, RunInputs};
+use quorum_votes::known::{KnownLabel, Origin, Review};
+use quorum_votes::pool::{encoded, pooled_and_fused};
+use quorum_votes::teacher_answer::{Ballot, TeacherAnswer};
 use serde_json::json;
 
 /// What is measured on each panel, in points of accuracy. The first is the gain over a plain majority. The others are

@@ -4,11 +4,11 @@ use crate::review::find_true_answers;
 use quorum_core::config::load_resolved;
 use quorum_core::seed::Stream;
 use quorum_core::{RunConfig, TaskKind};
-use quorum_labels::inputs::RunInputs;
-use quorum_labels::teacher_answer::{Ballot, TeacherAnswer};
 use quorum_preflight::prepare::labelled_run::under_review;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_votes::inputs::RunInputs;
+use quorum_votes::teacher_answer::{Ballot, TeacherAnswer};
 use std::collections::HashMap;
 use std::path::Path;
 

@@ -3,9 +3,9 @@
 use super::Measures;
 use super::draws::{Draw, Stored};
 use anyhow::Context;
-use quorum_labels::known::{EarlierRow, KnownLabel, Origin, Review};
-use quorum_labels::pool::{Labelled, pooled_and_fused};
-use quorum_labels::teacher_answer::TeacherAnswer;
+use quorum_votes::known::{EarlierRow, KnownLabel, Origin, Review};
+use quorum_votes::pool::{Labelled, pooled_and_fused};
+use quorum_votes::teacher_answer::TeacherAnswer;
 
 /// The labels that a person gives.
 const LABELS: usize = 50;

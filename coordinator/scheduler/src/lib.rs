@@ -1,7 +1,7 @@
 //! The coordinator's decisions, as a pure state machine of phases, tasks, leases and members. It has no clock and does
 //! no I/O, so callers pass in the time, as seconds since the coordinator started.
 //!
-//! The scheduler knows a prompt only by its step and its index in that step. `quorum_labels::inputs` finds the row.
+//! The scheduler knows a prompt only by its step and its index in that step. `quorum_votes::inputs` finds the row.
 //!
 //! [`RunState`] is defined in `run`, and most other modules add the transitions of one topic to it. To follow a step,
 //! read `membership` (a worker joins), `grants` (it gets leases), `answers` (it submits groups) and `learner` (the step

@@ -53,7 +53,7 @@ fn a_coordinator_that_stalls_ends_with_its_stacks_and_one_that_was_stopped_goes_
     std::fs::rename(dir.join("pipe"), dir.join("timing.jsonl")).unwrap();
     assert_eq!(cluster.status(LIMIT).code(), Some(1));
     let log = cluster.log();
-    for word in ["quorum_server::run::", "open", "stalled for 4 s (cluster.stall_seconds)", "quorum resume"] {
+    for word in ["quorum_coordinator::run::", "open", "stalled for 4 s (cluster.stall_seconds)", "quorum resume"] {
         assert!(log.contains(word), "{word}: {log}");
     }
 }

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 /// The folders of the crates that have several, each using only those before it.
 const FOLDERS: [(&str, &[&str]); 4] = [
     ("coordinator/store/src", &["ledger", "rundir", "record", "mirror", "findings"]),
-    ("coordinator/server/src", &["authority", "weights", "launcher", "run", "web", "service", "trace"]),
-    ("coordinator/preflight/src", &["prepare", "plan"]),
+    ("coordinator/src", &["authority", "weights", "launcher", "run", "web", "service", "trace"]),
+    ("cli/preflight/src", &["prepare", "plan"]),
     (
-        "coordinator/src",
+        "cli/src",
         &["show", "options", "runs", "models", "answers", "forms", "voters", "general", "labelling", "commands"],
     ),
 ];
+/// The folders that hold crates.
+const PARENTS: [&str; 4] = ["", "coordinator", "labelling", "cli"];
 /// Sizes are in characters without white space, so that packing code into fewer lines gains nothing.
 const LARGEST_FILE: usize = 18_000;
 const LARGEST_README_BYTES: u64 = 8_000;
@@ -71,7 +73,7 @@ fn every_listed_mutation_applies_and_names_a_test() {
         let package = command.split(' ').nth(1).unwrap();
         let filter = command.rsplit(' ').next().unwrap();
         let package = package.trim_start_matches("quorum-");
-        let folder = [root().join(package), root().join("coordinator").join(package)].into_iter().find(|f| f.is_dir());
+        let folder = PARENTS.iter().map(|parent| root().join(parent).join(package)).find(|folder| folder.is_dir());
         let mut files = Vec::new();
         sources(&folder.unwrap(), &mut files);
         let (module, name) = match filter.rsplit_once("::") {
@@ -86,7 +88,7 @@ fn every_listed_mutation_applies_and_names_a_test() {
 
 /// The source files of each crate of the product, with their sizes.
 fn crates() -> Vec<Vec<(PathBuf, usize)>> {
-    let folders = [root(), root().join("coordinator")].map(|dir| std::fs::read_dir(dir).unwrap().flatten());
+    let folders = PARENTS.map(|parent| std::fs::read_dir(root().join(parent)).unwrap().flatten());
     let tools = ["bench", "simulation", "tests", "xtask"];
     let crates = folders.into_iter().flatten().filter(|dir| tools.iter().all(|tool| dir.file_name() != *tool));
     let measured = |dir: std::fs::DirEntry| {

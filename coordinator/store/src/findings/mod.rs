@@ -8,9 +8,9 @@ use crate::rundir::list_saved_steps;
 use quorum_core::RunConfig;
 use quorum_core::drift::Drift;
 use quorum_core::health::{NoSignal, Point};
-use quorum_labels::evaluate::Gains;
-use quorum_labels::forgetting::Forgetting;
-use quorum_labels::outcome::{KEEP_START_MODEL, Level, Outcome, TestRows};
+use quorum_votes::evaluate::Gains;
+use quorum_votes::forgetting::Forgetting;
+use quorum_votes::outcome::{KEEP_START_MODEL, Level, Outcome, TestRows};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -174,7 +174,7 @@ impl Findings {
 mod tests {
     use super::*;
     use quorum_core::drift::{DriftCheck, DriftVerdict};
-    use quorum_labels::evaluate::Gain;
+    use quorum_votes::evaluate::Gain;
 
     /// A run of 30 steps that saved every tenth, and had lost these percentages of the clear answers at each.
     fn make_run(lost: [u32; 3], tested: &[(u64, f64)]) -> Findings {

@@ -7,12 +7,12 @@ use quorum_core::health::Point;
 use quorum_core::health::fields::FieldShares;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::task::TaskKind;
-use quorum_labels::evaluate::{Evaluation, Graded};
-use quorum_labels::fusion::Fusion;
-use quorum_labels::known::Summary;
-use quorum_labels::pool::Labelled;
-use quorum_labels::teacher_answer::{Response, TeacherAnswer};
 use quorum_scheduler::{Recovered, Task};
+use quorum_votes::evaluate::{Evaluation, Graded};
+use quorum_votes::fusion::Fusion;
+use quorum_votes::known::Summary;
+use quorum_votes::pool::Labelled;
+use quorum_votes::teacher_answer::{Response, TeacherAnswer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

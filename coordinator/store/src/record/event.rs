@@ -14,8 +14,8 @@
 //! - `labelled`: At the end of `label`: `to`, `run_dir`, `rows` and `unlabelled`. `label --json` adds all rows as
 //!   `labels`.
 
-use quorum_labels::evaluate::EvalMetrics;
 use quorum_scheduler::{Phase, Task, Waiting};
+use quorum_votes::evaluate::EvalMetrics;
 use std::collections::HashMap;
 
 /// A progress event.

@@ -3,7 +3,7 @@
 
 use crate::ledger::QuarantineRow;
 use quorum_core::task::TaskKind;
-use quorum_labels::inputs::RunInputs;
+use quorum_votes::inputs::RunInputs;
 use serde::{Deserialize, Serialize};
 
 /// Name of the list in the run directory.

@@ -12,7 +12,7 @@
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
 use quorum_core::vote::Outcome;
-use quorum_labels::reward_program::REWARD_BY_PART;
+use quorum_votes::reward_program::REWARD_BY_PART;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.

@@ -7,7 +7,7 @@ use super::shared::share_settings;
 use quorum_cluster::logging::notify;
 use quorum_cluster::process::{Child, python};
 use quorum_core::config::RunConfig;
-use quorum_labels::program::last_line;
+use quorum_votes::program::last_line;
 use serde_json::{Map, Value, json};
 use std::fs::OpenOptions;
 use std::io::{self, Write};

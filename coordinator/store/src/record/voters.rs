@@ -3,7 +3,7 @@
 use quorum_cluster::foreign::printable;
 use quorum_core::fusion::{Evidence, Suspect};
 use quorum_core::text::{align_columns, count};
-use quorum_labels::fusion::{Fusion, LONE_VOTER, Weighed};
+use quorum_votes::fusion::{Fusion, LONE_VOTER, Weighed};
 
 /// Maximum number of questions in the table. The dashboard shows all, and the table all fields of a schema.
 const SHOWN: usize = 10;

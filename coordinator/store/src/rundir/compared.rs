@@ -4,8 +4,8 @@ pub use super::weights::Weights;
 
 use super::error::{RunDirError, io_error};
 use super::files::replace;
-use quorum_labels::comparison::Tally;
-use quorum_labels::outcome::Outcome;
+use quorum_votes::comparison::Tally;
+use quorum_votes::outcome::Outcome;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;

@@ -3,7 +3,7 @@
 use super::error::RunDirError;
 use super::journal::{read_lines, write_lines};
 use super::weights::Weights;
-use quorum_labels::forgetting::Forgetting;
+use quorum_votes::forgetting::Forgetting;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

@@ -45,7 +45,7 @@ use crate::ledger::{CheckpointRow, Ledger, StepRow};
 use crate::rundir::error::io_error;
 use crate::rundir::owner::{Denied, Owner, Ownership, Pace};
 use quorum_cluster::private;
-use quorum_labels::evaluate::Evaluation;
+use quorum_votes::evaluate::Evaluation;
 use serde_json::{Map, Value};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};

@@ -4,8 +4,8 @@ use super::error::RunDirError;
 use super::files::LEDGER;
 use super::journal::{read_lines, write_lines};
 use crate::ledger::{EARLIER_ROWS, History, KNOWN_LABELS};
-use quorum_labels::inputs::RunInputs;
-use quorum_labels::known::KnownLabel;
+use quorum_votes::inputs::RunInputs;
+use quorum_votes::known::KnownLabel;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -18,9 +18,9 @@ mod voters;
 mod warm_start;
 
 use quorum_core::vote::VoteRecord;
-use quorum_labels::teacher_answer::TeacherAnswer;
 use quorum_store::ledger::{Browser, Ledger};
 use quorum_tests::{Cluster, coordinator, repository, stdout};
+use quorum_votes::teacher_answer::TeacherAnswer;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;

@@ -26,7 +26,7 @@ fn write_model(dir: &Path, shapes: &str, fixture: &str) {
     for weights in ["model.safetensors", "expected.safetensors"] {
         fs::remove_file(dir.join(weights)).unwrap();
     }
-    let mut config = read_json(&repository().join(format!("coordinator/preflight/src/plan/auto/shapes/{shapes}.json")));
+    let mut config = read_json(&repository().join(format!("cli/preflight/src/plan/auto/shapes/{shapes}.json")));
     for (key, id) in read_json(&dir.join("config.json")).as_object().unwrap() {
         if key.ends_with("_token_id") {
             config[key] = id.clone();

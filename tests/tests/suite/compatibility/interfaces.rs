@@ -37,7 +37,7 @@ fn argument_facts(arg: &Arg) -> Vec<String> {
 fn commands_and_flags_are_kept() {
     let mut facts = Vec::new();
     for (name, mut command) in [
-        ("coordinator", quorum_coordinator::commands::Cli::command()),
+        ("coordinator", quorum_cli::commands::Cli::command()),
         ("learner", quorum_learner::Options::command()),
         ("rollout-worker", quorum_rollout_worker::Options::command()),
     ] {

@@ -1,0 +1,87 @@
+//! Notes on settings of a new run that may surprise the user.
+
+use super::fit::unevaluated;
+use super::request::RunRequest;
+use super::unusual;
+use quorum_core::config::{self, GroundTruth, RunConfig};
+use quorum_core::reward::RewardFunction;
+use quorum_votes::inputs::RunInputs;
+
+/// The recipes that also change how answers are read and images are shown.
+const SHORT_ANSWER_RECIPES: [&str; 4] = ["adapt", "ensemble", "ensemble_replay", "ensemble_fields"];
+
+/// Whether sampling is truncated, so that log-probs come from a different distribution than the samples.
+pub fn is_biased(config: &RunConfig) -> bool {
+    config.objective.kind.samples() && (config.rollout.top_p < 1.0 || config.rollout.top_k > 0)
+}
+
+/// The warning printed if `is_biased` is true.
+pub const BIASED: &str = "rollout.top_p or rollout.top_k cuts the sampling distribution, but log-probs are those of \
+                          the whole one: the policy gradient is biased";
+
+/// All notes of a new run, in the order in which they are shown. `input_notes` and `unusual_settings` were found when
+/// its model and data were opened.
+pub(super) fn collect_notes(
+    request: &RunRequest,
+    inputs: &RunInputs,
+    input_notes: Vec<String>,
+    unusual_settings: Vec<String>,
+) -> Vec<String> {
+    let config = &inputs.config;
+    let examined = config::examine(request.config.as_deref(), &request.set);
+    let preset = examined.recipe;
+    // A probe reads a copy of the data, and is given its preset only if that fits the original.
+    let misplaced = preset.filter(|_| inputs.sample_only.is_none()).and_then(|name| unusual::misplaced(name, config));
+    let preset_fits = preset.is_some() && misplaced.is_none();
+
+    let mut notes = Vec::new();
+    notes.extend(preset.map(config::preset_message));
+    notes.extend(misplaced);
+    if let Some(recipe) = examined.method {
+        notes.extend(describe_implied_settings(recipe, config));
+    }
+    notes.extend(examined.notes);
+    notes.extend(describe_reward_functions(config));
+    notes.extend(input_notes);
+    notes.extend(unevaluated(config));
+    if preset_fits {
+        // A preset's own settings are consistent, so only report overrides that have no effect.
+        notes.extend(unusual::without_effect(config));
+    } else {
+        notes.extend(unusual_settings);
+    }
+    notes
+}
+
+/// Says which functions give the rewards, and whether they see labels.
+pub(crate) fn describe_reward_functions(config: &RunConfig) -> Option<String> {
+    let names = RewardFunction::list(config).into_iter().map(|function| function.name);
+    let names = names.reduce(|all, name| format!("{all}, {name}"))?;
+    let truth = match config.rollout.ground_truth {
+        GroundTruth::Label => "the ground truth is the row's label, where it has one",
+        GroundTruth::Majority => {
+            "the ground truth is the group's majority, as plain text if the row has no label to copy the form of, so no \
+             label is used"
+        }
+        GroundTruth::None => "there is no ground truth, and columns of labels are None",
+    };
+    Some(format!("rewards come from {names}; {truth} (rollout.ground_truth)"))
+}
+
+/// A note on the extra settings that a recipe for short answers implies, unless they were overridden.
+fn describe_implied_settings(recipe: &str, config: &RunConfig) -> Option<String> {
+    if !SHORT_ANSWER_RECIPES.contains(&recipe) {
+        return None;
+    }
+    let mut implied = Vec::new();
+    if config.vote.extract.whole && config.data.suffix.is_empty() {
+        implied.push("expects answers of a few words");
+    }
+    if !config.data.tiles {
+        implied.push("looks at each image as a whole (for small print, add --set data.tiles=true)");
+    }
+    if implied.is_empty() {
+        return None;
+    }
+    Some(format!("the recipe {recipe} {}", implied.join(" and ")))
+}

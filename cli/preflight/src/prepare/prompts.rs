@@ -1,0 +1,60 @@
+//! Helps the user to see that the model gets the prompt that was meant.
+
+use super::lengths::make_turns;
+use super::request::RunRequest;
+use quorum_core::config::RunConfig;
+use quorum_core::{Task, TaskKind};
+use quorum_data::Dataset;
+use quorum_data::template::Template;
+use quorum_votes::inputs::RunInputs;
+
+/// Characters that are shown of each end of a long prompt.
+const SHOWN: usize = 600;
+/// Signs that a template was meant to go with the questions: other languages' placeholders, and requests for a format.
+const SIGNS: [&str; 15] = [
+    "{question",
+    "{ question",
+    "{content",
+    "{problem",
+    "{prompt",
+    "{}",
+    "{0}",
+    "$question",
+    "<question>",
+    "%s",
+    "\\boxed",
+    "<answer>",
+    "<think>",
+    "####",
+    "step by step",
+];
+
+/// Refuses a template that replaces the data's questions, if it reads as an addition to them.
+pub(crate) fn check_template(request: &RunRequest, config: &RunConfig, data: &Dataset) -> Result<(), String> {
+    let Some(column) = data.replaced_column() else { return Ok(()) };
+    if request.has_fixed_question || !config.data.behaviours().foreign_prompts {
+        return Ok(());
+    }
+    let text = Template::fixed_text(&config.data.template).to_lowercase();
+    if !SIGNS.iter().any(|sign| text.contains(sign)) {
+        return Ok(());
+    }
+    Err(format!(
+        "data.template lacks {{question}}, so the model would never see the questions in column `{column}`. Put \
+         {{question}} into it, or give an instruction as data.suffix. If every row is meant to get this one question, \
+         use --question, or set data.question_column = \"none\""
+    ))
+}
+
+/// The first prompt of the first step as the model gets it, with one token for each image.
+pub(super) fn describe_first_prompt(inputs: &RunInputs) -> Option<String> {
+    let record = inputs.record(Task { purpose: TaskKind::Train, step: 0, slot: 0 }).ok()?;
+    let text = quorum_data::prompt(&record.question, &inputs.config.data.suffix);
+    let prompt = inputs.processor()?.render_turns(make_turns(record, &text), record.images.len()).ok()?;
+    let mut characters = Vec::from_iter(prompt.chars());
+    if characters.len() > 2 * SHOWN {
+        characters.splice(SHOWN..characters.len() - SHOWN, " […] ".chars());
+    }
+    let lines = String::from_iter(String::from_iter(characters).lines().flat_map(|line| ["\n  | ", line]));
+    Some(format!("the first prompt (row {}):{lines}", record.row))
+}

@@ -1,0 +1,34 @@
+//! Records whether the data's rows have their own system messages or prefills, for the export of the model.
+//! A text that differs between rows may be private, so only one that all rows share is recorded.
+
+use quorum_data::{Dataset, Record};
+use quorum_store::ledger::Write;
+use quorum_votes::inputs::RunInputs;
+
+/// The ledger's keys for one kind of text.
+#[derive(Clone, Copy)]
+pub struct RowTextKeys {
+    /// Set if any row has such a text.
+    pub present: &'static str,
+    /// The text, if all rows have the same.
+    pub shared: &'static str,
+}
+
+pub const ROW_SYSTEM: RowTextKeys = RowTextKeys { present: "row_system", shared: "shared_system" };
+pub const ROW_PREFILL: RowTextKeys = RowTextKeys { present: "row_prefill", shared: "shared_prefill" };
+
+pub(super) fn record(inputs: &RunInputs) -> Vec<Write> {
+    let mut writes = record_text(inputs, ROW_SYSTEM, |record| record.system.as_deref());
+    writes.extend(record_text(inputs, ROW_PREFILL, |record| record.prefill.as_deref()));
+    writes
+}
+
+fn record_text(inputs: &RunInputs, keys: RowTextKeys, get_text: fn(&Record) -> Option<&str>) -> Vec<Write> {
+    let list_texts = || inputs.test().into_iter().chain([inputs.train()]).flat_map(Dataset::records).map(get_text);
+    let Some(first) = list_texts().flatten().next() else { return Vec::new() };
+    let mut writes = vec![Write::Meta { key: keys.present, value: true.to_string() }];
+    if list_texts().all(|text| text == Some(first)) {
+        writes.push(Write::Meta { key: keys.shared, value: first.to_owned() });
+    }
+    writes
+}

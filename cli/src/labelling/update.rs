@@ -1,0 +1,84 @@
+//! Keeps a labels' file and its run's review in step. A person's edits reach the journal before the file is replaced.
+
+use super::earlier_files::EarlierFiles;
+use super::rows::LabelTable;
+use super::rules::warn_of_older_rules;
+use quorum_cluster::logging::notify;
+use quorum_output::Inputs;
+use quorum_output::documents::DocumentTable;
+use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
+use quorum_preflight::prepare::labels_file::{Edits, LabelsFile, Revisions};
+use quorum_preflight::prepare::stored_run::StoredRun;
+use quorum_store::rundir::LEDGER;
+use quorum_votes::inputs::RunInputs;
+use quorum_votes::known::{KnownLabel, warn_of_conflict};
+use quorum_votes::pool::Labelled;
+use std::path::Path;
+
+/// Merges the corrections in the run's labels' file into its review. The file stays as it is, since it may be open.
+pub(crate) fn take_up_edits(opened: &Reopened) -> anyhow::Result<Option<(LabelsFile, Edits)>> {
+    let Some(mut file) = LabelsFile::open(&opened.run)? else { return Ok(None) };
+    let edits = file.edits(&opened.inputs, &opened.rows, &read_current_labels(opened)?.labels)?;
+    file.take_up(&edits, &opened.inputs.known_labels)?;
+    for note in &edits.notes {
+        notify(note);
+    }
+    Ok(Some((file, edits)))
+}
+
+/// Takes up the file's corrections, and writes the labels that follow from all decisions into its lines.
+pub(crate) fn update_file(opened: &mut Reopened) -> anyhow::Result<()> {
+    let Some((file, edits)) = take_up_edits(opened)? else {
+        return opened.run.labels_file().map_or(Ok(()), |path| write_new_file(opened, &path));
+    };
+    let labels = read_current_labels(opened)?.labels;
+    let labelled = relabel_and_warn(opened, &labels)?;
+    Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
+}
+
+/// Writes the updated file at `path` anew if it lacks rows of its run, as an older copy does.
+pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+    if !Revisions::load(&opened.run)?.lacks_rows(&opened.rows, &opened.run.rows) {
+        return Ok(());
+    }
+    let schema = opened.inputs.train().schema().cloned();
+    let earlier = EarlierFiles::new(path, &opened.run.dir, schema.as_ref());
+    earlier.replace(schema.as_ref(), || write_new_file(opened, path))
+}
+
+/// Computes every row's label from a person's `labels`, and warns of their conflicts and of older rules.
+pub(crate) fn relabel_and_warn(opened: &mut Reopened, labels: &[KnownLabel]) -> anyhow::Result<Labelled> {
+    let labelled = opened.relabel(labels)?;
+    warn_of_older_rules(&opened.run.config, &labelled);
+    for (row, answer) in &labelled.labels {
+        let conflict = answer.known.as_ref().and_then(|known| known.conflict.as_ref());
+        if let Some((record, conflict)) = opened.inputs.training_record(*row).zip(conflict) {
+            notify(&warn_of_conflict(record, conflict));
+        }
+    }
+    Ok(labelled)
+}
+
+pub(crate) fn read_current_labels(opened: &Reopened) -> anyhow::Result<Standing> {
+    Ok(Standing::read(&opened.run.dir, &opened.inputs, &opened.rows)?)
+}
+
+/// Loads the revisions of any run that a new one replaces, since a spreadsheet may still hold that run's output.
+pub(crate) fn load_revisions(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Revisions> {
+    if !dir.join(LEDGER).is_file() {
+        return Ok(Revisions::default());
+    }
+    let earlier_run = StoredRun::open(dir, inputs.train())?;
+    Ok(Revisions::load(&earlier_run)?)
+}
+
+fn write_new_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+    let schema = opened.inputs.train().schema().cloned();
+    let output = DocumentTable::new(path, &Inputs::from_config(&opened.inputs.config), schema)?;
+    let labels = read_current_labels(opened)?.labels;
+    let labelled = relabel_and_warn(opened, &labels)?;
+    let mut revisions = Revisions::load(&opened.run)?;
+    let lines = LabelTable::new(&opened.inputs, &labelled, revisions.has_runner_up)?;
+    lines.record_in(&mut revisions);
+    revisions.publish(&opened.run.dir, || lines.write(&output))
+}

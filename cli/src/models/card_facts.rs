@@ -1,0 +1,96 @@
+//! Collects the facts for a model card from a run's ledger.
+
+use super::checkpoint::recorded_digest;
+use crate::show::card::{Facts, RowText};
+use quorum_core::config::RunConfig;
+use quorum_core::health::rollback::Rollbacks;
+use quorum_preflight::prepare::row_texts::{ROW_PREFILL, ROW_SYSTEM, RowTextKeys};
+use quorum_store::findings::Findings;
+use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
+use quorum_store::record::skipped::{self, Skipped};
+use quorum_store::rundir::list_saved_steps;
+use quorum_votes::teacher_answer::TeacherAnswer;
+use std::path::Path;
+
+/// Collects the facts for the model card.
+pub(super) fn collect_facts(
+    run: &Path,
+    history: &History,
+    row: &CheckpointRow,
+    config: &RunConfig,
+    findings: &Findings,
+) -> anyhow::Result<Facts> {
+    let recovery = recover(history, supervised_per_step(config))?;
+    let evaluation = |version: u64| recovery.evaluations.get(&version);
+    let metrics = |version: u64| evaluation(version).and_then(|e| e.metrics(e.answered_questions()));
+    let meta = |key: &str| history.meta.get(key).cloned().unwrap_or_default();
+    let gain = evaluation(0).zip(evaluation(row.steps)).and_then(|(before, after)| before.gain(after));
+    let points = recovery.points.get(..row.steps as usize).unwrap_or_default();
+    let weights_sha256 = recorded_digest(history, row);
+    let mut quorum_version = meta("quorum_version");
+    if quorum_version.is_empty() {
+        quorum_version = env!("CARGO_PKG_VERSION").to_owned();
+    }
+
+    Ok(Facts {
+        steps: row.steps,
+        rollbacks: Rollbacks::from_points(points).all().to_vec(),
+        samples: recovery.samples,
+        weights_sha256: weights_sha256.to_owned(),
+        start_sha256: meta("start_weights"),
+        config_digest: meta("config_digest"),
+        run_id: meta("run_id"),
+        model_files: meta("model_files"),
+        data_train: meta("data_train"),
+        data_test: meta("data_test"),
+        train_rows: meta("train_rows"),
+        test_rows: meta("test_rows"),
+        skipped: meta("set_aside").parse().unwrap_or_else(|_| count_listed_skips(run)),
+        before: metrics(0),
+        after: metrics(row.steps),
+        gain,
+        trained_test_rows: findings.test_rows.trained_on,
+        outcome: findings.conclude_step(row.steps),
+        compared: findings.list_comparisons(row.steps),
+        forgetting: findings.find_forgetting(row.steps),
+        drift: recovery.assess_drift_after(points.len(), config, &list_saved_steps(run, &recovery.checkpoints)),
+        fusion: history.fusion(),
+        known_labels: history.known_summary(),
+        row_system: read_row_text(history, ROW_SYSTEM),
+        row_prefill: read_row_text(history, ROW_PREFILL),
+        quorum_version,
+        ..Facts::default()
+    })
+}
+
+fn read_row_text(history: &History, keys: RowTextKeys) -> RowText {
+    match history.meta.get(keys.shared) {
+        Some(text) => RowText::Shared(text.clone()),
+        None if history.meta.contains_key(keys.present) => RowText::Own,
+        None => RowText::None,
+    }
+}
+
+/// Counts the rows that were skipped before training, for a run whose ledger lacks that count.
+/// The list that this reads may be truncated.
+fn count_listed_skips(run: &Path) -> u64 {
+    let list = std::fs::read_to_string(run.join(skipped::FILE)).unwrap_or_default();
+    let skips = list.lines().filter_map(|line| serde_json::from_str::<Skipped>(line).ok());
+    skips.filter(|skip| skip.step.is_none()).count() as u64
+}
+
+/// Whether the prior correction, the neighbours and the selection each applied to any row.
+/// Returns `None` if the ledger has no readable answer of a teacher.
+pub(super) fn find_applied_pool_steps(history: &History) -> Option<[bool; 3]> {
+    let mut applied = None;
+    for row in history.teacher_answers() {
+        let Ok(answer) = row.read::<TeacherAnswer>() else { continue };
+        let [prior, neighbours, selection] = applied.get_or_insert([false; 3]);
+        if let Some(label) = answer.pseudo_label() {
+            *prior |= !label.uncorrected;
+            *neighbours |= !label.neighbours.is_empty();
+            *selection = true;
+        }
+    }
+    applied
+}

@@ -1,0 +1,199 @@
+//! The sheet or the CSV file of one list, as a person saved it. An item keeps its line, and so any notes beside it.
+
+use super::delimited::Delimited;
+use super::{Column, Line, text};
+use quorum_data::schema::{
+    ABSENT, ColumnFormat, DocumentKey, Item, ItemProvenance, ItemSchema, ListTable, WrittenValue,
+};
+use quorum_votes::lists::match_items;
+use serde_json::Value;
+use std::collections::HashSet;
+use std::io;
+
+/// A line of a list's table.
+pub(crate) struct SavedItem {
+    /// As an editor shows it.
+    pub line_number: usize,
+    /// Its index in the list that was written, by its cell `item`.
+    pub index: Option<usize>,
+    /// One for each column. A blank is empty.
+    pub texts: Vec<String>,
+}
+
+impl SavedItem {
+    /// The items of a list that is JSON in one line. `None` if it lacks the schema's shape.
+    pub fn from_json(schema: &ItemSchema, json: &str, line_number: usize) -> Option<Vec<Self>> {
+        let to_text =
+            |cell: WrittenValue| if cell.text == ABSENT { String::new() } else { cell.text.trim().to_owned() };
+        let mut items = Vec::new();
+        for (index, cells) in schema.split_items(json).ok()?.into_iter().enumerate() {
+            let texts = cells.into_iter().map(|cell| cell.ok().map(to_text)).collect::<Option<_>>()?;
+            items.push(Self { line_number, index: Some(index), texts });
+        }
+        Some(items)
+    }
+}
+
+pub(super) struct SavedList {
+    pub table: ListTable,
+    pub file: Delimited,
+    /// Those of the file, and then the new ones.
+    lines: Vec<Line>,
+    /// For each line of the documents' table, the indices of its items.
+    groups: Vec<Vec<usize>>,
+    /// All indices, with each new line beside the others of its document.
+    order: Vec<usize>,
+    cleared: HashSet<usize>,
+}
+
+/// A table whose lines have been moved, and what they are to hold.
+pub(super) struct ArrangedList {
+    pub file: Delimited,
+    pub lines: Vec<Line>,
+    /// The index that each line had, and the number of all indices.
+    pub order: Vec<usize>,
+    pub length: usize,
+}
+
+fn find_cell<'a>(line: &'a Line, column: &str) -> &'a Value {
+    line.get(column).unwrap_or(&Value::Null)
+}
+
+pub(super) fn read_key(line: &Line) -> DocumentKey {
+    DocumentKey::from_cells(find_cell(line, "row"), find_cell(line, "image"))
+}
+
+impl SavedList {
+    pub fn read(table: ListTable, csv: &[u8], documents: &[Line]) -> io::Result<Self> {
+        let known = table.list_columns(true).into_iter();
+        let known = known.map(|(name, column_type)| Column { name: name.to_owned(), column_type }).collect();
+        let mut lines = Vec::new();
+        let explain = |why: String| io::Error::other(format!("in its list `{}`, {why}", table.name));
+        let file = Delimited::read(csv, known, "item", &mut lines).map_err(|error| explain(error.to_string()))?;
+        // Without this check, the items would count as removed, or their cells as cleared.
+        let is_missing = |name: &&str| file.columns().iter().all(|(column, _)| column.name != *name);
+        if let Some(name) = table.headings.iter().map(String::as_str).chain(["image"]).find(is_missing) {
+            return Err(explain(format!("there is no column `{name}`")));
+        }
+
+        let keys = lines.iter().map(|line| (read_key(line), ListTable::read_number(find_cell(line, "item"))));
+        let groups = ListTable::group_lines(&Vec::from_iter(documents.iter().map(read_key)), &Vec::from_iter(keys));
+        let list = Self { order: (0..lines.len()).collect(), table, file, lines, groups, cleared: HashSet::new() };
+        list.check_strays(documents)?;
+        Ok(list)
+    }
+
+    /// A written item that has only lost its document's name must not count as removed.
+    fn check_strays(&self, documents: &[Line]) -> io::Result<()> {
+        let rows: HashSet<Option<u64>> = documents.iter().map(|line| read_key(line).row).collect();
+        let has_lost_document = |&at: &usize| {
+            let key = read_key(&self.lines[at]);
+            let is_present = key == DocumentKey::default() || rows.contains(&key.row) || rows.contains(&None);
+            is_present && ["item", "source"].iter().any(|column| !self.read_text(at, column).is_empty())
+        };
+        let Some(at) = self.list_strays().into_iter().find(has_lost_document) else { return Ok(()) };
+        let line = self.read_item(at).line_number;
+        Err(io::Error::other(format!("the `image` in line {line} of its list `{}` names no document", self.table.name)))
+    }
+
+    fn list_strays(&self) -> Vec<usize> {
+        let used: HashSet<&usize> = self.groups.iter().flatten().collect();
+        let is_filled = |at: usize| self.read_item(at).texts.iter().any(|text| !text.is_empty());
+        (0..self.lines.len()).filter(|at| !used.contains(at) && is_filled(*at)).collect()
+    }
+
+    pub fn has_grown(&self) -> bool {
+        self.lines.len() > self.file.count_lines()
+    }
+
+    pub fn warn_of_strays(&self) -> Option<String> {
+        Some(self.table.warn_of_stray(self.read_item(*self.list_strays().first()?).line_number))
+    }
+
+    fn read_text(&self, line: usize, column: &str) -> String {
+        text(find_cell(&self.lines[line], column)).unwrap_or_default().trim().to_owned()
+    }
+
+    fn read_item(&self, line: usize) -> SavedItem {
+        let number = ListTable::read_number(find_cell(&self.lines[line], "item"));
+        SavedItem {
+            line_number: self.file.header + 2 + line,
+            index: number.filter(|number| number.fract() == 0.0).and_then(|number| (number as usize).checked_sub(1)),
+            texts: self.table.headings.iter().map(|heading| self.read_text(line, heading)).collect(),
+        }
+    }
+
+    pub fn list_items(&self, document: usize) -> Vec<SavedItem> {
+        self.groups[document].iter().map(|&line| self.read_item(line)).collect()
+    }
+
+    /// What a document's items have in a column such as `source`, if those that have anything there agree.
+    pub fn find_mark(&self, document: usize, column: &str) -> Option<String> {
+        let texts = self.groups[document].iter().map(|&line| self.read_text(line, column));
+        let mut texts = texts.filter(|text| !text.is_empty());
+        texts.next().filter(|first| texts.all(|other| other == *first))
+    }
+
+    pub fn set_items(&mut self, document: usize, key: &DocumentKey, items: &[Item], provenance: ItemProvenance) {
+        let old = self.groups[document].clone();
+        let places = self.find_places(&old, items);
+        let mut group = Vec::new();
+        for (cells, place) in self.table.make_lines(key, items, Some(provenance)).into_iter().zip(places) {
+            let line = place.unwrap_or_else(|| self.add_line(group.last(), old.first()));
+            for (column, value) in cells {
+                // A cell that has this number may be a person's formula.
+                let is_kept = value.is_number() && self.read_text(line, &column).parse().ok() == value.as_f64();
+                if !is_kept {
+                    self.lines[line].insert(column, value);
+                }
+            }
+            group.push(line);
+        }
+        for &line in old.iter().filter(|line| !group.contains(line)) {
+            self.lines[line].clear();
+            self.cleared.insert(line);
+        }
+        // A document may have several lines, which then share their items.
+        let twins = self.groups.iter_mut().filter(|twin| !old.is_empty() && **twin == old);
+        twins.for_each(|twin| twin.clone_from(&group));
+        self.groups[document] = group;
+    }
+
+    /// For each item, the one of these lines that is most like it, or else the free one at its place if that has no
+    /// notes.
+    fn find_places(&self, lines: &[usize], items: &[Item]) -> Vec<Option<usize>> {
+        let read = |&line: &usize| -> Item {
+            let cells = self.table.items.columns().iter().zip(self.read_item(line).texts);
+            cells.map(|(column, text)| column.read(&text, ColumnFormat::OWN).unwrap_or(text)).collect()
+        };
+        let mut places = vec![None; items.len()];
+        for pair in match_items(&self.table.items, items, &Vec::from_iter(lines.iter().map(read))) {
+            places[pair.first] = Some(lines[pair.second]);
+        }
+        for (at, &line) in lines.iter().enumerate().take(items.len()) {
+            if places[at].is_none() && !places.contains(&Some(line)) && !self.file.has_other_cells(line) {
+                places[at] = Some(line);
+            }
+        }
+        places
+    }
+
+    /// Adds a line after one line, or else before another, or else at the end.
+    fn add_line(&mut self, after: Option<&usize>, before: Option<&usize>) -> usize {
+        let locate = |line: Option<&usize>| self.order.iter().position(|other| Some(other) == line);
+        let place = locate(after).map(|place| place + 1).or(locate(before)).unwrap_or(self.order.len());
+        self.order.insert(place, self.lines.len());
+        self.lines.push(Line::new());
+        self.lines.len() - 1
+    }
+
+    /// Unless lines `may_move`, new ones come last and cleared ones stay.
+    pub fn arrange(&self, may_move: bool) -> ArrangedList {
+        let is_kept = |line: &usize| !self.cleared.contains(line) || self.file.has_other_cells(*line);
+        let length = self.lines.len();
+        let order: Vec<usize> =
+            if may_move { self.order.iter().copied().filter(is_kept).collect() } else { (0..length).collect() };
+        let lines = order.iter().map(|&line| self.lines[line].clone()).collect();
+        ArrangedList { file: self.file.rearrange(&order), lines, order, length }
+    }
+}
