@@ -67,7 +67,7 @@ measure() {
                 train scores train.jsonl --recipe adapt "${choices[@]}" --answers-only
                 touch "$set/scores.done"
             fi
-            train "$row" train.jsonl --recipe adapt --set pool.rules=1 "${choices[@]}" --set run.seed="${row#*-}" --set teacher.run="$set/scores"
+            train "$row" train.jsonl --recipe adapt "${choices[@]}" --set run.seed="${row#*-}" --set teacher.run="$set/scores"
             ;;
         labels)
             train "$row" labelled.jsonl --recipe adapt --set objective.kind=sft --set teacher.samples=0 --set teacher.scores=false \

@@ -29,7 +29,7 @@ ask() {
     local part=$1 mode=$2 voter=google/siglip2-base-patch16-224 list=choices
     [[ $set != */words ]] || voter=HuggingFaceTB/SmolVLM-500M-Instruct
     [ "$part" != shared ] || list=shared
-    asked=(--voter "$voter" --data "$set/data/$part.jsonl" ${int8:+--int8} ${rules:+--set "pool.rules=$rules"})
+    asked=(--voter "$voter" --data "$set/data/$part.jsonl" ${int8:+--int8})
     [ "$mode" = open ] || asked+=(--choices "$set/data/$list.txt")
     [[ $set != */counting ]] || asked+=(--set "teacher.caption=a picture of {} shapes.")
 }
@@ -68,11 +68,9 @@ student() {
 }
 
 measure() {
-    local set=$OUT/${1%/*} row=${1#*/} source asked part flags rules=2 int8=
-    # These rows are measured under the default pool.rules, and the others, such as the students, under version 2.
+    local set=$OUT/${1%/*} row=${1#*/} source asked part flags int8=
     case $row in
-        voter) rules= ;;
-        fused | random | constant | review | safe-labels | two-models) rules='' int8=-int8 ;;
+        fused | random | constant | review | safe-labels | two-models) int8=-int8 ;;
     esac
     [[ $row != *-int8 ]] || int8=-int8
     source=${set##*/} source=${source^^}

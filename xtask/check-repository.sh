@@ -23,10 +23,6 @@ mapfile -t unwrapped < <(sed -n 's/^[^#]/:!&/p' .ci/lint-exempt)
 unwrapped+=(':!*.md' ':!*.css' ':!*/generated/*' ':!tests/fixtures' ':!tests/frozen' ':!assets/model*')
 wide_comment='^(?=.{121})(?!.*https?://)(\s*(//|/\*|# |""")|.*[;,{] +// )'
 if LC_ALL=C.UTF-8 git grep -nIP "$wide_comment" -- . "${unwrapped[@]}"; then say "wrap comments at 120 columns"; fi
-compares_version='\brules( *([<>]=?|[=!]=) *|\.(min|max)\()[0-9]|[0-9] *([<>]=?|[=!]=) *[a-z_.]*\brules\b'
-if git grep -nE "$compares_version" -- '*.rs' ':!core/src/rules'; then
-  say "compares a version of the rules with a number; name the behaviour in core/src/rules"
-fi
 if git grep -nE '\bfn of[(<]' -- '*.rs'; then say "name a function with a verb, 'new' or 'from_…'"; fi
 # Sources that documents and lists name must be there.
 while IFS= read -r path; do

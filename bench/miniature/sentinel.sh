@@ -19,5 +19,5 @@ variants=(
     "fast-back:$fast;sentinel.on_trip=rollback"
 )
 exec target/release/quorum-bench rewards --config bench/miniature/run.toml --out runs/miniature/sentinel --labels $data/fill_in.labels.jsonl \
-    --set data.train=$data/fill_in.parquet --set data.test=$data/same.parquet --set rollout.anchor_share=0.5 --set run.steps=64 --set checkpoint.every=4 \
+    --set data.train=$data/fill_in.parquet --set data.test=$data/same.parquet --set run.steps=64 --set checkpoint.every=4 \
     "${variants[@]/#/--variant=}" "$@"

@@ -9,6 +9,7 @@ use quorum_core::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::health::{Point, Probe, Sentinel};
 use quorum_store::ledger::{History, Ledger, Recovery, recover, supervised_per_step};
+use quorum_store::upgrade::LOADER;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,8 +20,8 @@ const EVERY: u64 = 10;
 const COMMANDS: &str = r#"The rows of the table in bench/README.md:
   c="quorum-bench collapse --first-seed 5"
   $c --kinds rate,hard --set rollout.prompts_per_step=32 --set data.test=assets/data/test.parquet --set eval.every=0
-  $c --kinds narrow --seeds 6 --set rollout.prompts_per_step=32 --set rollout.anchor_share=0.5 --set eval.samples=1
-  $c --kinds healthy --seeds 10 --set rollout.anchor_share=0.125 --set eval.every=0 --set eval.samples=1
+  $c --kinds narrow --seeds 6 --set rollout.prompts_per_step=32 --set eval.samples=1
+  $c --kinds healthy --seeds 10 --set eval.every=0 --set eval.samples=1
   bench/miniature/sentinel.sh"#;
 
 /// Arguments of `collapse`.
@@ -167,7 +168,7 @@ struct StoredRun {
 
 impl StoredRun {
     fn open(dir: &Path) -> anyhow::Result<Self> {
-        let config = quorum_core::config::load_resolved(&dir.join("config.resolved.toml"), &[])?;
+        let config = LOADER.load_resolved(&dir.join("config.resolved.toml"), &[])?;
         let history = Ledger::inspect(&dir.join("ledger.db"))?;
         let recovery = recover(&history, supervised_per_step(&config))?;
         Ok(Self { config, history, recovery })

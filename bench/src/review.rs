@@ -1,11 +1,11 @@
 //! What a review gains, with a simulated reviewer who is always right.
 
 use anyhow::Context;
-use quorum_core::config::load_resolved;
 use quorum_preflight::prepare::labelled_run::under_review;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::journal::write_lines;
 use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::interval::{SCORE, interval};
 use quorum_votes::known::{KnownLabel, Review};
@@ -99,7 +99,7 @@ pub fn find_true_answers(inputs: &RunInputs, review: &Review) -> anyhow::Result<
 /// Prints one line for each way of choosing and number of labels. Accuracy counts the labelled rows; its interval is
 /// that of one such pool.
 pub fn run(args: &ReviewArgs) -> anyhow::Result<()> {
-    let mut config = load_resolved(&args.run.join(CONFIG), &[])?;
+    let mut config = LOADER.load_resolved(&args.run.join(CONFIG), &[])?;
     config.data.train_labels = args.truth.display().to_string();
     let (inputs, review) = under_review(&args.run, &Ledger::inspect(&args.run.join(LEDGER))?, config)?;
     let truth = find_true_answers(&inputs, &review)?;

@@ -1,7 +1,7 @@
 //! The policy as judge of its own responses (self-rewarding language models, 2401.10020): builds the prompt and parses
 //! the score. Pure.
 
-use crate::answer::{ExtractRule, extract_by};
+use crate::answer::{ExtractRule, extract};
 use crate::config::JudgeSection;
 
 /// The five criteria follow the paper; the wording is ours.
@@ -36,8 +36,7 @@ pub fn prompt(rule: &JudgeSection, question: &str, response: &str) -> String {
 /// Parses a judgement's score as a share of the maximum: the number after its last "score", or in its last box if
 /// `judge.prompt` asks for a box. Returns `None` if there is no number or it is out of range.
 pub fn score(rule: &JudgeSection, judgement: &str) -> Option<f32> {
-    // Scores do not depend on `vote.rules`.
-    let boxed = || extract_by(judgement, &ExtractRule::default(), 1)?.parse().ok();
+    let boxed = || extract(judgement, &ExtractRule::default())?.parse().ok();
     let points: f32 = if rule.prompt.contains("\\boxed") { boxed() } else { announced(judgement) }?;
     (0.0..=rule.points as f32).contains(&points).then(|| points / rule.points.max(1) as f32)
 }

@@ -5,7 +5,6 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod advantage;
-pub mod anchor;
 pub mod answer;
 pub mod config;
 mod correction;
@@ -25,7 +24,6 @@ pub mod pool;
 pub mod preference;
 pub mod probe;
 pub mod reward;
-pub mod rules;
 pub mod seed;
 pub mod shell;
 pub mod spelling;

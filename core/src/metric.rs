@@ -70,7 +70,6 @@ catalogue! {
     gauge LEARNER_ROLLOUT_KL_NATS: "quorum_learner_rollout_kl_nats" [] "nat" "KL divergence of the sampler from the learner's policy, mean over the tokens of the step (k3).";
     gauge LEARNER_ROLLOUT_MISMATCH_BOUND_NATS: "quorum_learner_rollout_mismatch_bound_nats" [] "nat" "learner.max_mismatch_nats: a larger difference is reported.";
     gauge VOTE_BLIND_AGREEMENT_RATIO: "quorum_vote_blind_agreement_ratio" ["dataset"] "ratio" "Share of sampled prompts whose majority is the same without the image.";
-    gauge VOTE_ANCHOR_KEPT_RATIO: "quorum_vote_anchor_kept_ratio" ["dataset"] "ratio" "Share of the initial model's clear majorities that the policy still votes for.";
     gauge DRIFT_LOST_RATIO: "quorum_drift_lost_ratio" [] "ratio" "Share of the start model's clear answers that the policy had lost at the newest check for drift.";
     gauge DRIFT_DETECTED: "quorum_drift_detected" [] "1" "1 if that share is large and beyond chance, otherwise 0.";
     gauge VOTE_FIELD_AGREEMENT_RATIO: "quorum_vote_field_agreement_ratio" ["dataset", "field"] "ratio" "With a schema: mean agreement on each field in the newest step.";

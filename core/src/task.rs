@@ -23,9 +23,6 @@ pub enum TaskKind {
     /// A training question with its images replaced by grey ones, to see what the policy answers without them.
     /// Not rewarded or trained on.
     Blind,
-    /// A training question that the start model answered, repeated to check whether the policy keeps that answer.
-    /// Not rewarded or trained on.
-    Anchor,
     /// A question with choices that the start model answers freely, to show how it spells an answer.
     /// Not rewarded or trained on.
     Spell,
@@ -46,30 +43,24 @@ pub struct Task {
 }
 
 impl TaskKind {
-    /// The kinds of the check for drift, whose keys follow those of [`Self::ALL`].
-    const DRIFT: [Self; 2] = [Self::AnchorVote, Self::AnchorGreedy];
-    /// Every other kind, in the order of their keys.
-    pub const ALL: [Self; 8] = [
+    /// Every kind, in the order of their keys.
+    pub const ALL: [Self; 9] = [
         Self::Train,
         Self::EvalGreedy,
         Self::EvalSampled,
         Self::EvalCool,
         Self::Teach,
         Self::Blind,
-        Self::Anchor,
         Self::Spell,
+        Self::AnchorVote,
+        Self::AnchorGreedy,
     ];
     /// The kinds that an evaluation runs for every question.
     pub const EVALUATION: [Self; 3] = [Self::EvalGreedy, Self::EvalSampled, Self::EvalCool];
 
-    /// Every kind, in the order of their keys.
-    pub fn list() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain(Self::DRIFT)
-    }
-
     /// Whether the task belongs to the check for drift.
     pub fn checks_drift(self) -> bool {
-        Self::DRIFT.contains(&self)
+        matches!(self, Self::AnchorVote | Self::AnchorGreedy)
     }
 
     /// The kind's number in random keys, which must never change. The wire value is one higher.
@@ -81,7 +72,6 @@ impl TaskKind {
             Self::EvalCool => 3,
             Self::Teach => 4,
             Self::Blind => 5,
-            Self::Anchor => 6,
             Self::Spell => 7,
             Self::AnchorVote => 8,
             Self::AnchorGreedy => 9,
@@ -97,7 +87,6 @@ impl TaskKind {
             Self::EvalCool => "cool",
             Self::Teach => "teach",
             Self::Blind => "blind",
-            Self::Anchor => "anchor",
             Self::Spell => "spell",
             Self::AnchorVote => "anchor_vote",
             Self::AnchorGreedy => "anchor_greedy",
@@ -106,7 +95,7 @@ impl TaskKind {
 
     /// Parses a kind from its name in the ledger.
     pub fn named(name: &str) -> Option<Self> {
-        Self::list().find(|kind| kind.name() == name)
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
     /// Whether groups of this kind are trained on.
@@ -118,7 +107,6 @@ impl TaskKind {
             | Self::EvalCool
             | Self::Teach
             | Self::Blind
-            | Self::Anchor
             | Self::Spell
             | Self::AnchorVote
             | Self::AnchorGreedy => false,
@@ -129,7 +117,7 @@ impl TaskKind {
     /// `rollout.max_lag` lets older weights sample such tasks ahead of training.
     pub fn is_of_step(self) -> bool {
         match self {
-            Self::Train | Self::Blind | Self::Anchor => true,
+            Self::Train | Self::Blind => true,
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::Teach | Self::Spell => false,
             Self::AnchorVote | Self::AnchorGreedy => false,
         }
@@ -140,7 +128,7 @@ impl TaskKind {
     pub fn grades(self) -> bool {
         match self {
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool => true,
-            Self::Train | Self::Teach | Self::Blind | Self::Anchor | Self::Spell => false,
+            Self::Train | Self::Teach | Self::Blind | Self::Spell => false,
             Self::AnchorVote | Self::AnchorGreedy => false,
         }
     }
@@ -149,7 +137,7 @@ impl TaskKind {
     /// Self-training has no rollout settings, so it samples anchors with the teacher's.
     fn settings_kind(self, config: &RunConfig) -> Self {
         match self {
-            Self::Anchor | Self::AnchorVote if config.imitates() => Self::Teach,
+            Self::AnchorVote if config.imitates() => Self::Teach,
             _ => self,
         }
     }
@@ -159,7 +147,7 @@ impl TaskKind {
         let is_teacher = self.settings_kind(config) == Self::Teach;
         let views = if is_teacher { config.teacher.views } else { config.view.count };
         match self {
-            Self::Train | Self::Blind | Self::Anchor | Self::Teach => {
+            Self::Train | Self::Blind | Self::Teach => {
                 let samples = if is_teacher { config.teacher.samples } else { config.rollout.group_size };
                 (0..samples).map(|i| (i, i % views.max(1))).collect()
             }
@@ -175,7 +163,7 @@ impl TaskKind {
         let eval = &config.eval;
         let plain = |temperature| Sampling { temperature, top_p: 1.0, top_k: 0, max_new_tokens: config.eval_tokens() };
         match self.settings_kind(config) {
-            Self::Train | Self::Blind | Self::Anchor | Self::AnchorVote => Sampling {
+            Self::Train | Self::Blind | Self::AnchorVote => Sampling {
                 temperature: rollout.temperature,
                 top_p: rollout.top_p,
                 top_k: rollout.top_k,
@@ -200,7 +188,7 @@ impl TaskKind {
         let strength = match self.settings_kind(config) {
             Self::Teach => config.teacher.view_strength,
             Self::Train if step < ramp_steps => (step + 1) as f32 / ramp_steps as f32,
-            Self::Train | Self::Blind | Self::Anchor | Self::Spell => 1.0,
+            Self::Train | Self::Blind | Self::Spell => 1.0,
             Self::EvalGreedy | Self::EvalSampled | Self::EvalCool | Self::AnchorVote | Self::AnchorGreedy => 1.0,
         };
         AugmentationSection {
@@ -219,8 +207,8 @@ mod tests {
 
     #[test]
     fn keys_and_names_are_told_apart() {
-        for (at, kind) in TaskKind::list().enumerate() {
-            assert_eq!(usize::from(kind.key()), at);
+        assert_eq!(TaskKind::ALL.map(TaskKind::key), [0, 1, 2, 3, 4, 5, 7, 8, 9]);
+        for kind in TaskKind::ALL {
             assert_eq!(TaskKind::named(kind.name()), Some(kind));
         }
     }
@@ -231,8 +219,8 @@ mod tests {
             let config = crate::config::load(None, &[format!("preset={preset}")]).unwrap();
             (kind.samples(&config), kind.sampling(&config), kind.augmentation(&config, 9))
         };
-        assert_eq!(settings("digits", TaskKind::Anchor), settings("digits", TaskKind::Teach));
-        assert_eq!(settings("digits-taught", TaskKind::Anchor), settings("digits-taught", TaskKind::Train));
+        assert_eq!(settings("digits", TaskKind::AnchorVote), settings("digits", TaskKind::Teach));
+        assert_eq!(settings("digits-taught", TaskKind::AnchorVote), settings("digits-taught", TaskKind::Train));
     }
 
     #[test]

@@ -28,8 +28,6 @@ pub enum DataError {
     ColumnType { path: PathBuf, column: String, found: String, wanted: &'static str, role: &'static str },
     #[error("data set {path}: {what}; {hint}")]
     UnknownKind { path: PathBuf, what: String, hint: String },
-    #[error("data set {path}: is UTF-16 text; save it as UTF-8 (iconv -f utf-16 -t utf-8 OLD > NEW)")]
-    Encoding { path: PathBuf },
     #[error(
         "data set {path}: is one JSON object, but a list of objects or one object per line is needed; jq -c \
          '{filter}' OLD.json > NEW.jsonl makes lines of it"

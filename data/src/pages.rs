@@ -116,10 +116,6 @@ pub struct PageRequest<'a> {
     pub selection: &'a PageSelection,
     pub max_pages: u32,
     pub max_pixels: u64,
-    /// Whether a PDF's forms and annotations get the checks of `data.rules=7`, which refuse more pages.
-    pub is_strict: bool,
-    /// Whether installed fonts stand in for missing ones, and grey TIFFs may have alpha.
-    pub renders_more: bool,
 }
 
 /// What is known of a document before any page is rendered.

@@ -195,32 +195,12 @@ fn keep_range(buffer: Vec<f32>, range: &Range<usize>) -> Option<Vec<f32>> {
     if *range == (0..buffer.len()) { Some(buffer) } else { buffer.get(range.clone()).map(<[f32]>::to_vec) }
 }
 
-/// The run that a checkpoint must belong to.
-#[derive(Debug, Clone, Copy)]
-pub struct Origin<'a> {
-    pub run_id: &'a str,
-    /// The digests of the run's configuration: the current one, then those from before each extension.
-    pub config_digests: &'a [String],
-}
-
-impl Origin<'_> {
-    /// Refuses a checkpoint that is intact, but was copied from another run or from one with other settings.
-    fn check(&self, dir: &Path, state: &State) -> Result<(), CheckpointError> {
-        let refuse = |what: &str, found: &str, expected: &str| {
-            Err(damage_error(
-                dir,
-                format!("it is of {what} {found}, this is {what} {expected}; put the run's own back"),
-            ))
-        };
-        if state.run_id != self.run_id {
-            return refuse("run", &state.run_id, self.run_id);
-        }
-        if !self.config_digests.contains(&state.config_digest) {
-            let current = self.config_digests.first().map(String::as_str).unwrap_or_default();
-            return refuse("configuration", &state.config_digest, current);
-        }
-        Ok(())
+/// Refuses a checkpoint that is intact, but was copied from another run.
+fn check_origin(dir: &Path, state: &State, run_id: &str) -> Result<(), CheckpointError> {
+    if state.run_id == run_id {
+        return Ok(());
     }
+    Err(damage_error(dir, format!("it is of run {}, this is run {run_id}; put the run's own back", state.run_id)))
 }
 
 /// Loads the first of `named` that belongs to this run and verifies on every rank. Logs each one that it skips.
@@ -231,13 +211,13 @@ pub fn load_newest(
     run_dir: &Path,
     named: &[CheckpointRef],
     parts: &Partition,
-    origin: Origin<'_>,
+    run_id: &str,
     owned: &Range<usize>,
     group: &mut Group,
 ) -> Result<Option<Loaded>, LearnerError> {
     load_first_usable(named, group, |checkpoint| {
         let loaded = load(run_dir, checkpoint, parts, owned)?;
-        origin.check(&run_dir.join("checkpoints").join(&checkpoint.name), &loaded.state)?;
+        check_origin(&run_dir.join("checkpoints").join(&checkpoint.name), &loaded.state, run_id)?;
         Ok(loaded)
     })
 }

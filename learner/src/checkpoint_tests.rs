@@ -153,21 +153,14 @@ fn the_newest_whole_one_is_loaded() {
     let dir = tempfile::tempdir().unwrap();
     let names = [2, 4, 6].map(|step| to_reference(&write_step(dir.path(), step)));
     let names: Vec<CheckpointRef> = names.into_iter().rev().collect();
-    let newest_step = |run_id, config: &str| {
-        // The second is what the run was before it was extended.
-        let digests = ["extended".to_owned(), config.to_owned()];
-        let origin = Origin { run_id, config_digests: &digests };
+    let newest_step = |run_id| {
         let whole = 0..parts().trainable.total();
         let mut group = Group::alone(&Default::default());
-        let loaded = newest_of(dir.path(), &names, &parts(), origin, &whole, &mut group).unwrap();
+        let loaded = newest_of(dir.path(), &names, &parts(), run_id, &whole, &mut group).unwrap();
         loaded.map(|l| l.state.step)
     };
-    assert_eq!(
-        (newest_step("another", "config"), newest_step("run", "another")),
-        (None, None),
-        "whole, but of another run"
-    );
-    let newest = || newest_step("run", "config");
+    assert_eq!(newest_step("another"), None, "whole, but of another run");
+    let newest = || newest_step("run");
     assert_eq!(newest(), Some(6));
     fs::remove_file(dir.path().join("checkpoints/step-000006/MANIFEST.json")).unwrap();
     assert_eq!(newest(), Some(4));

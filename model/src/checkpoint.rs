@@ -214,19 +214,15 @@ impl Checkpoint {
     ///
     /// # Errors
     /// Bounds of image sizes that do not fit together, or an adapter in a sub-folder.
-    /// Runs of earlier `data.rules` go on without it.
     pub fn configured(self, config: &RunConfig) -> Result<Self, ModelError> {
-        if config.data.behaviours().refuses_inner_adapters
-            && let Some(dir) = &self.dir
+        if let Some(dir) = &self.dir
             && let Some(inner) = self.inner_adapters.iter().find(|inner| !hints::is_checkpoint(inner))
         {
             return Err(ModelError::io(dir, "open the model", std::io::Error::other(hints::unapplied(inner))));
         }
         let mut this = self.with_template_options((&config.template).into());
         this.processor = this.processor.with_bounds(&config.data)?;
-        if config.data.behaviours().own_markup {
-            this.processor = this.processor.with_own_markup()?;
-        }
+        this.processor = this.processor.with_template_controls()?;
         Ok(this)
     }
 

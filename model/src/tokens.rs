@@ -23,8 +23,6 @@ pub struct TextTokenizer {
     forbidden: Vec<u32>,
     /// Those of them that the side files or their names give a role.
     forbidden_by_role: Vec<u32>,
-    /// Whether responses keep the special tokens that are not forbidden.
-    keeps_markup: bool,
     /// `bos_token`, `eos_token`, … of tokenizer_config.json, as templates see them.
     named: serde_json::Map<String, Value>,
     /// Special tokens, by id.
@@ -78,11 +76,7 @@ impl TextTokenizer {
         let mut specials: Vec<(u32, AddedToken)> =
             inner.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).collect();
         specials.sort_by_key(|(id, _)| *id);
-        let mut forbidden = BTreeSet::from_iter(forbidden_by_role.iter().copied());
-        if config.family.forbids_special_tokens {
-            let ids = specials.iter().map(|(id, _)| *id);
-            forbidden.extend(ids.filter(|id| (*id as usize) < vocab_size && !stop.contains(id)));
-        }
+        let forbidden = BTreeSet::from_iter(forbidden_by_role.iter().copied());
         let notes = beyond(&inner, vocab_size);
         let inner = Arc::new(inner);
         let specials = Arc::new(specials);
@@ -91,7 +85,6 @@ impl TextTokenizer {
             stop,
             forbidden: Vec::from_iter(forbidden),
             forbidden_by_role,
-            keeps_markup: false,
             named,
             specials,
             literal: Arc::default(),

@@ -22,7 +22,7 @@ impl From<TaskKind> for v1::Purpose {
 
 /// Parses a message's `purpose` field into a task kind.
 pub fn task_kind(value: i32) -> Result<TaskKind, WireError> {
-    let known = TaskKind::list().find(|p| i32::from(p.key()) + 1 == value);
+    let known = TaskKind::ALL.into_iter().find(|p| i32::from(p.key()) + 1 == value);
     known.ok_or_else(|| WireError(format!("purpose {value} is not known")))
 }
 

@@ -54,11 +54,8 @@ impl Scenario {
             ["", "rollout.max_lag=1", "rollout.refill=2", "rollout.max_lag=3", "teacher.samples=4 teacher.every=3"];
         let mode = modes[seed as usize % modes.len()];
         // Votes beside the groups. The first seeds stay those in which the planted bugs are found.
-        let beside = match (seed >= 200 && seed.is_multiple_of(3), mode.contains("max_lag")) {
-            (false, _) => "",
-            (true, true) => "rollout.anchor_share=0.5",
-            (true, false) => "rollout.anchor_share=0.5 rollout.blind_share=0.5",
-        };
+        let asks_blind = seed >= 200 && seed.is_multiple_of(3) && !mode.contains("max_lag");
+        let beside = if asks_blind { "rollout.blind_share=0.5" } else { "" };
         let chosen = format!(
             "{always} {mode} {beside} run.seed={} run.steps={} rollout.prompts_per_step={prompts} checkpoint.every={} \
              eval.every={} cluster.prompts_per_lease={} cluster.relay_fanout={} cluster.weight_delta={} \

@@ -53,9 +53,14 @@ def test_forbidden_tokens_are_named_on_a_server(tmp_path):
     options = ["--model", ROOT / "tests/fixtures/llama_text", "--data", tmp_path / "rows.jsonl", "--short-answers"]
     options += sets("objective.kind=sft", "optim.learning_rate=1e-2", "run.steps=30")
     coordinator("train", *options, *PORTS, "--workers=1", "--out", tmp_path / "run")
-    served = serve(tmp_path, ROOT / "tests/fixtures/llama_text")
-    asked = coordinator("ask", "--model", tmp_path / "run", *served, *sets("data.rules=5"), "Which?")
-    assert "often wants to write `<repo_name>`" in asked.stderr
+    coordinator("export", tmp_path / "run", "--dtype", "f32", "--to", tmp_path / "export")
+    # Under this name, the token that the model has learnt is a mark of the template.
+    tokenizer = tmp_path / "export/tokenizer.json"
+    tokenizer.write_text(tokenizer.read_text().replace("<repo_name>", "<|vision_start|>"))
+    generation = tmp_path / "export/generation_config.json"
+    generation.write_text(json.dumps({**json.loads(generation.read_text()), "suppress_tokens": []}))
+    asked = coordinator("ask", "--model", tmp_path / "export", *serve(tmp_path, tmp_path / "export"), "Which?")
+    assert "often wants to write `<|vision_start|>`" in asked.stderr
 
 
 @pytest.mark.quick

@@ -18,10 +18,6 @@ const TABLE: &str = "docs/reference/metrics.md";
 /// Metrics that need no panel, and why.
 const ON_NO_DASHBOARD: &[(&str, &str)] = &[
     (
-        "quorum_vote_anchor_kept_ratio",
-        "off by default (`rollout.anchor_share`); metrics.jsonl has it as `anchor_kept_ratio`",
-    ),
-    (
         "quorum_vote_blind_agreement_ratio",
         "off by default (`rollout.blind_share`); metrics.jsonl has it as `blind_agreement_ratio`",
     ),

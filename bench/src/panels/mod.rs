@@ -19,13 +19,10 @@ pub struct PanelsArgs {
     /// Panels for each kind of answer with each kind of voter.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(2..))]
     panels: u64,
-    /// Selects the panels. Report with the default, and choose rules with any other.
+    /// Selects the panels. Report with the default, and tune with any other.
     #[arg(long, default_value_t = 2027)]
     seed: u64,
-    /// The version of pool.rules.
-    #[arg(long, default_value_t = quorum_core::config::PoolSection::default().rules)]
-    rules: u32,
-    /// Leave out the two kinds of voter that play no part in choosing rules, `Partial` and `Seeing`.
+    /// Leave out the two kinds of voter that play no part in tuning, `Partial` and `Seeing`.
     #[arg(long)]
     tuning: bool,
     /// Only the kinds of voter whose names contain this text.
@@ -91,7 +88,7 @@ fn measure_family(
 
 /// Prints one line for each family and measure, in points of accuracy. Fails if any is below its limit.
 pub fn run(args: &PanelsArgs) -> anyhow::Result<()> {
-    let blanks = Blanks::new(args.rules)?;
+    let blanks = Blanks::new()?;
     let is_held_out = |voters: &VoterKind| matches!(voters, VoterKind::Partial | VoterKind::Seeing);
     let is_named = |voters: &VoterKind| format!("{voters:?}").contains(&args.only);
     let mut failures = Vec::new();
@@ -120,9 +117,9 @@ mod tests {
     use super::*;
 
     /// A few panels are too noisy for the limits, so this takes all kinds of answer together.
-    fn list_failures(rules: u32, kinds: &[VoterKind]) -> Vec<String> {
-        let blanks = Blanks::new(rules).unwrap();
-        let args = PanelsArgs { panels: 10, seed: 0, rules, tuning: false, only: String::new() };
+    fn list_failures(kinds: &[VoterKind]) -> Vec<String> {
+        let blanks = Blanks::new().unwrap();
+        let args = PanelsArgs { panels: 10, seed: 0, tuning: false, only: String::new() };
         let mut failures = Vec::new();
         for &voters in kinds {
             let measure = |answers| measure_family(&blanks, answers, voters, &args).unwrap().panels;
@@ -134,33 +131,21 @@ mod tests {
 
     #[test]
     fn blind_and_constant_voters_do_not_take_the_vote_below_a_plain_majority() {
-        let rules = quorum_core::config::PoolSection::default().rules;
-        assert_eq!(list_failures(rules, &[VoterKind::Blind, VoterKind::RightlyConstant]), [""; 0]);
+        assert_eq!(list_failures(&[VoterKind::Blind, VoterKind::RightlyConstant]), [""; 0]);
     }
 
     #[test]
     #[ignore = "slow"]
     fn no_kind_of_voter_takes_the_vote_below_a_plain_majority() {
-        let rules = quorum_core::config::PoolSection::default().rules;
-        assert_eq!(list_failures(rules, &VoterKind::ALL), [""; 0]);
+        assert_eq!(list_failures(&VoterKind::ALL), [""; 0]);
     }
 
     #[test]
     fn labels_overrule_a_voter_that_makes_up_a_value_for_every_row() {
-        let measure_gap = |rules: u32| {
-            // Two voters label 60 rows of a field that is mostly absent, and one of them answers at random.
-            let mut dice = Dice::new("MostlyAbsent,Blind", &[1, 45]);
-            let panel = Panel::draw(AnswerKind::MostlyAbsent, VoterKind::Blind, &mut dice);
-            let result = Blanks::new(rules).unwrap().measure(&panel, AnswerKind::MostlyAbsent, &mut dice).unwrap();
-            result.above_better_voter.unwrap()
-        };
-        assert!(measure_gap(6) > -BELOW_BETTER_VOTER);
-        assert!(measure_gap(5) < -20.0);
-    }
-
-    #[test]
-    fn the_panels_show_the_faults_of_older_rules() {
-        let failures = list_failures(3, &[VoterKind::RightlyConstant]);
-        assert!(failures.iter().any(|failure| failure.starts_with("RightlyConstant: vote")), "{failures:?}");
+        // Two voters label 60 rows of a field that is mostly absent, and one of them answers at random.
+        let mut dice = Dice::new("MostlyAbsent,Blind", &[1, 45]);
+        let panel = Panel::draw(AnswerKind::MostlyAbsent, VoterKind::Blind, &mut dice);
+        let result = Blanks::new().unwrap().measure(&panel, AnswerKind::MostlyAbsent, &mut dice).unwrap();
+        assert!(result.above_better_voter.unwrap() > -BELOW_BETTER_VOTER);
     }
 }

@@ -47,7 +47,7 @@ struct Cells<'a> {
 }
 
 impl Blanks {
-    pub fn new(rules: u32) -> anyhow::Result<Self> {
+    pub fn new() -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
         for row in 0..MAX_ROWS {
             let [low, high, ..] = row.to_le_bytes();
@@ -59,7 +59,6 @@ impl Blanks {
         let mut config = config::load(None, &["data.train=rows".into(), "teacher.voters=['first']".into()])?;
         config.data.train = dir.path().display().to_string();
         config.data.schema = json!({"properties": fields}).to_string();
-        config.pool.rules = rules;
         config.pool.keep = 1.0;
         let data = unlabelled_data(&config)?;
         Ok(Self { inputs: RunInputs::new(config, String::new(), data, None, Model::default()) })

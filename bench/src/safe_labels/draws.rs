@@ -1,12 +1,12 @@
 //! Draws pools from a run's stored ballots, and simulates a second voter for them.
 
 use crate::review::find_true_answers;
-use quorum_core::config::load_resolved;
 use quorum_core::seed::Stream;
 use quorum_core::{RunConfig, TaskKind};
 use quorum_preflight::prepare::labelled_run::under_review;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::teacher_answer::{Ballot, TeacherAnswer};
 use std::collections::HashMap;
@@ -59,10 +59,9 @@ pub struct Draw {
 }
 
 impl Stored {
-    pub fn open(run: &Path, truth: &Path, rules: u32) -> anyhow::Result<Self> {
-        let mut config = load_resolved(&run.join(CONFIG), &[])?;
+    pub fn open(run: &Path, truth: &Path) -> anyhow::Result<Self> {
+        let mut config = LOADER.load_resolved(&run.join(CONFIG), &[])?;
         config.data.train_labels = truth.display().to_string();
-        config.pool.rules = rules;
         let history = Ledger::inspect(&run.join(LEDGER))?;
         let (inputs, review) = under_review(run, &history, config)?;
         let truth = find_true_answers(&inputs, &review)?;

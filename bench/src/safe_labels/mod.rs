@@ -24,12 +24,9 @@ pub struct SafeLabelsArgs {
     /// Draws for each size and shape of pool.
     #[arg(long, default_value_t = 200)]
     draws: u64,
-    /// Selects the draws. Report with the default, and choose rules with any other.
+    /// Selects the draws. Report with the default, and tune with any other.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// The version of pool.rules.
-    #[arg(long, default_value_t = quorum_core::config::PoolSection::default().rules)]
-    rules: u32,
     /// Run only the trials whose name contains this.
     #[arg(long, default_value = "")]
     only: String,
@@ -101,8 +98,8 @@ fn list_trials(draws: u64) -> Vec<Trial> {
 
 /// Prints one line for each trial and measure, in percentage points unless it counts errors.
 pub fn run(args: &SafeLabelsArgs) -> anyhow::Result<()> {
-    let mut stored = Stored::open(&args.run, &args.truth, args.rules)?;
-    println!("set,rules,trial,shape,images,measure,n,mean,low,high");
+    let mut stored = Stored::open(&args.run, &args.truth)?;
+    println!("set,trial,shape,images,measure,n,mean,low,high");
     for trial in list_trials(args.draws).iter().filter(|trial| trial.name.contains(&args.only)) {
         if trial.images >= stored.truth.len() {
             continue;
@@ -112,7 +109,7 @@ pub fn run(args: &SafeLabelsArgs) -> anyhow::Result<()> {
             let draw = stored.draw(trial.shape, trial.images, trial.second, [args.seed, number]);
             (trial.measure)(&mut stored, &draw, &mut measures)?;
         }
-        measures.print(&format!("{},{},{},{},{}", args.name, args.rules, trial.name, trial.shape.name(), trial.images));
+        measures.print(&format!("{},{},{},{}", args.name, trial.name, trial.shape.name(), trial.images));
     }
     Ok(())
 }

@@ -77,7 +77,6 @@ pub fn run(job: &Job, machines: &Machines, lengths: Lengths, steps: u64, max_lag
         max_lag,
         refill: 0,
         blind: 0,
-        anchors: Default::default(),
         drift: Default::default(),
         clear_anchors: 0,
         spelled: 0,

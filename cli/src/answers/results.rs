@@ -3,6 +3,7 @@
 use super::metric::Metric;
 use anyhow::{Context, ensure};
 use quorum_core::config::EvalSection;
+use quorum_store::upgrade::rename_fields;
 use quorum_votes::evaluate::average;
 use quorum_votes::interval::{DIFFERENCE, SCORE, interval};
 use serde::{Deserialize, Serialize};
@@ -260,7 +261,7 @@ pub(crate) fn compute_changes_by_field(answers: &[Answered], other: &[Answered])
 pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Answered>> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let parse_line = |(at, line): (usize, &str)| {
-        serde_json::from_str(line)
+        serde_json::from_str(&rename_fields(line))
             .with_context(|| format!("{}, line {}: this is not what `quorum eval --to` writes", path.display(), at + 1))
     };
     text.lines().enumerate().map(parse_line).collect()

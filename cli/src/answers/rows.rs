@@ -188,7 +188,7 @@ fn describe_gaps(schema: &Schema, answer: Option<&str>) -> String {
 fn name_as_listed(run_inputs: &RunInputs, row: &mut Row) {
     let data = &run_inputs.config.data;
     let Some(record) = run_inputs.test().and_then(|test| test.by_row(row.row)) else { return };
-    if !run_inputs.uses_list(record) || !data.speaks_choices() {
+    if !run_inputs.uses_list(record) {
         return;
     }
     let Some(answer) = &row.answer else { return };

@@ -9,9 +9,9 @@ use crate::runs::scratch::is_kept_on_loopback;
 use anyhow::{bail, ensure};
 use quorum_cluster::gpus::{AUTO, parse_ordinal};
 use quorum_cluster::logging::notify;
-use quorum_core::config;
 use quorum_preflight::plan::gpus::Gpus;
 use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_store::upgrade::LOADER;
 use std::path::{Path, PathBuf};
 
 /// The options by which a user says where a resumed run is to compute.
@@ -116,8 +116,8 @@ fn place_servers(options: &mut RunOptions, run_dir: Option<&Path>) -> anyhow::Re
     }
     let request = options.request();
     let config = match run_dir {
-        Some(dir) => config::load_resolved(&dir.join(CONFIG), &[]).unwrap_or_default(),
-        None => config::examine(request.config.as_deref(), &request.set).config,
+        Some(dir) => LOADER.load_resolved(&dir.join(CONFIG), &[]).unwrap_or_default(),
+        None => LOADER.examine(request.config.as_deref(), &request.set).config,
     };
     if has_bundled_model(&config) {
         options.stay_on_cpu(BUNDLED_REASON);

@@ -8,7 +8,6 @@ pub(crate) mod fingerprint;
 mod lines;
 pub(crate) mod repeated;
 pub(crate) mod rows;
-pub(crate) mod rules;
 pub(crate) mod run_dir;
 pub(crate) mod update;
 mod workbook_size;

@@ -2,7 +2,6 @@
 
 use super::earlier_files::EarlierFiles;
 use super::rows::LabelTable;
-use super::rules::warn_of_older_rules;
 use quorum_cluster::logging::notify;
 use quorum_output::Inputs;
 use quorum_output::documents::DocumentTable;
@@ -46,10 +45,9 @@ pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow
     earlier.replace(schema.as_ref(), || write_new_file(opened, path))
 }
 
-/// Computes every row's label from a person's `labels`, and warns of their conflicts and of older rules.
+/// Computes every row's label from a person's `labels`, and warns of their conflicts.
 pub(crate) fn relabel_and_warn(opened: &mut Reopened, labels: &[KnownLabel]) -> anyhow::Result<Labelled> {
     let labelled = opened.relabel(labels)?;
-    warn_of_older_rules(&opened.run.config, &labelled);
     for (row, answer) in &labelled.labels {
         let conflict = answer.known.as_ref().and_then(|known| known.conflict.as_ref());
         if let Some((record, conflict)) = opened.inputs.training_record(*row).zip(conflict) {

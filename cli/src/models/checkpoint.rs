@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
-use quorum_core::config::{self, RunConfig};
+use quorum_core::config::RunConfig;
 use quorum_core::drift::Drift;
 use quorum_core::shell;
 use quorum_model::{Checkpoint, Partition, StoredWeights};
@@ -11,6 +11,7 @@ use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, Recovery, recover, supervised_per_step};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::list_saved_steps;
+use quorum_store::upgrade::LOADER;
 use quorum_votes::evaluate::BestStep;
 use std::path::{Path, PathBuf};
 
@@ -32,7 +33,7 @@ pub(super) fn is_chosen_by_test(step: Option<u64>) -> bool {
 
 /// The run's settings and state, as its ledger has them.
 fn recover_run(history: &History) -> anyhow::Result<(RunConfig, Recovery)> {
-    let config = config::from_toml(history.meta.get("config").map_or("", String::as_str), "the ledger")?;
+    let config = LOADER.parse_resolved(history.meta.get("config").map_or("", String::as_str), "the ledger")?;
     let recovery = recover(history, supervised_per_step(&config))?;
     Ok((config, recovery))
 }

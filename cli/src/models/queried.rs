@@ -8,10 +8,11 @@ use crate::options::RunOptions;
 use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, ensure};
 use quorum_core::RunConfig;
-use quorum_core::config::{DataSection, Precision, exported, load_resolved, preset};
+use quorum_core::config::{DataSection, Precision, exported, preset};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use quorum_store::upgrade::LOADER;
 use std::path::{Path, PathBuf};
 
 pub(crate) struct QueriedModel {
@@ -38,7 +39,7 @@ impl QueriedModel {
         ensure!(step.is_none() || run_dir.is_some(), "--step chooses a checkpoint of a run: give its RUN_DIR");
 
         if let Some(dir) = &run_dir
-            && let Ok(trained) = load_resolved(&dir.join(CONFIG), &[])
+            && let Ok(trained) = LOADER.load_resolved(&dir.join(CONFIG), &[])
         {
             // Ignore a --schema that the run already has, so that its tiles and token limit stay as in training.
             options.schema_file.take_if(|file| file.compact == trained.data.schema);
@@ -64,12 +65,7 @@ impl QueriedModel {
 
     fn load_configuration(&self, defaults: &[&str]) -> anyhow::Result<RunConfig> {
         if let Some(run_dir) = &self.run_dir {
-            let mut config = load_run_config(run_dir, &self.request)?;
-            // A list that is given now is read, and put to the model, by today's rules.
-            if self.options.choices.is_some() && !self.has_setting("data.rules=") {
-                config.data.upgrade_rules();
-            }
-            return Ok(config);
+            return load_run_config(run_dir, &self.request);
         }
         let mut request = self.request.clone();
         if request.config.is_none() && !self.has_setting("preset=") {
@@ -163,7 +159,7 @@ fn load_run_config(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunCo
     for setting in &request.set {
         set.extend(expand_data_preset(setting));
     }
-    let config = with_resolved_paths(load_resolved(&run_dir.join(CONFIG), &set)?, request);
+    let config = with_resolved_paths(LOADER.load_resolved(&run_dir.join(CONFIG), &set)?, request);
     let describes = config.rollout.reward.rule().between_views;
     ensure!(
         !describes,

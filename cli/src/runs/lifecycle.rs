@@ -6,6 +6,7 @@ use quorum_coordinator::run::Handle;
 use quorum_core::config::RunConfig;
 use quorum_preflight::prepare::{Prepared, RunRequest, configuration};
 use quorum_store::rundir::RunDir;
+use quorum_store::upgrade::LOADER;
 use std::path::PathBuf;
 
 /// Exit status of a run halted by its sentinel. `quorum probe` uses the same status for hopeless training.
@@ -16,7 +17,7 @@ pub(crate) fn find_run_to_continue(request: &RunRequest) -> anyhow::Result<Optio
     let config = configuration(request)?;
     let dir = PathBuf::from(&config.run.dir);
     // The resolved configuration has a default directory, so look at what the user gave.
-    let given = quorum_core::config::load(request.config.as_deref(), &request.set);
+    let given = LOADER.load(request.config.as_deref(), &request.set);
     let has_dir = given.is_ok_and(|given| !given.run.dir.is_empty());
     ensure!(has_dir, "--continue needs a run directory: give --out DIR");
     Ok(RunDir::begun(&dir)?.then_some(dir))

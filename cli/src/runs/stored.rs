@@ -5,6 +5,7 @@ use quorum_core::RunConfig;
 use quorum_preflight::prepare::labelled_run::Reopened;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use quorum_store::upgrade::LOADER;
 use std::path::Path;
 
 /// Reads a run's ledger history and resolved configuration.
@@ -19,7 +20,7 @@ pub(crate) fn read_run(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
     let ledger = run_dir.join(LEDGER);
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
     let history = Ledger::inspect(&ledger)?;
-    let config = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &[])?;
+    let config = LOADER.load_resolved(&run_dir.join(CONFIG), &[])?;
     // The run may come from another machine.
     if config.cache.root().is_some_and(|dir| dir.is_dir()) {
         quorum_data::pages::use_cache(&config.cache);

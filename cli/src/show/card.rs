@@ -268,7 +268,6 @@ mod tests {
             "same as the base model's",
             "No held-out evaluation",
             "`abc`",
-            "rules = ",
             "weight_decay = 0.3\n",
             "| training | train.parquet | unknown |",
             "AutoModelForImageTextToText.from_pretrained(path",

@@ -1,13 +1,13 @@
 //! report.json: a finished run's results. It is derived only from the ledger, the comparisons and the check for
 //! forgetting, so it can be regenerated at any time.
 
-use quorum_core::config;
 use quorum_core::drift::Drift;
 use quorum_core::health::fields::FIELD_RULES;
 use quorum_core::health::{Health, Level, assess_with_fields};
 use quorum_store::findings::Findings;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
+use quorum_store::upgrade::LOADER;
 use quorum_votes::evaluate::{BestStep, EvalMetrics, Gains};
 use quorum_votes::forgetting::Forgetting;
 use quorum_votes::known::Summary;
@@ -118,7 +118,7 @@ pub fn report(
     };
 
     let weights_sha256 = history.steps.last().map_or_else(|| meta("start_weights"), |s| s.digest.clone());
-    let config = config::from_toml(&meta("config"), "the ledger").unwrap_or_default();
+    let config = LOADER.parse_resolved(&meta("config"), "the ledger").unwrap_or_default();
     let mut probes = Vec::new();
     for &version in recovery.evaluations.keys() {
         if let Some(metrics) = metrics_at(version) {

@@ -9,6 +9,7 @@ use quorum_core::{Task, TaskKind};
 use quorum_preflight::prepare::{Prepared, RunRequest};
 use quorum_store::ledger::Write;
 use quorum_store::rundir::{REPORT, RunDir};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::PathBuf;
 use std::time::Instant;
@@ -18,7 +19,7 @@ const WORK: &str = "voters";
 
 /// The unfinished run with voters that a repeated command names. Resuming it checks that the settings are the same.
 pub(crate) fn find_interrupted(request: &RunRequest) -> Option<PathBuf> {
-    let config = quorum_core::config::load(request.config.as_deref(), &request.set).ok()?;
+    let config = LOADER.load(request.config.as_deref(), &request.set).ok()?;
     if !config.teacher.has_voters() || config.run.dir.is_empty() {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Blind, anchor and teacher votes, and what the learner receives of them.
+//! Blind and teacher votes, and what the learner receives of them.
 
 use crate::fake;
 
@@ -65,50 +65,6 @@ fn the_learner_is_told_which_majorities_need_no_image_also_in_a_replay() {
         reported.1.iter().filter_map(|item| item.group.as_ref()).filter(same).map(|g| g.slot).collect();
     assert!((1..12).contains(&indices.len()), "some are, and some are not: {indices:?}");
     assert_eq!(reported.0.same_blind, indices);
-}
-
-#[test]
-fn anchors_are_held_against_the_first_steps_votes_on_the_same_questions() {
-    let dir = tempfile::tempdir().unwrap();
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let set = ["eval.enabled=false", "rollout.anchor_share=0.75", "rollout.group_size=8"];
-        let c = Coordinator::start(dir.path(), &set);
-        let _worker = tokio::spawn(Worker::join(&c.url, "w").await.unwrap().work(Duration::ZERO));
-        assert!(Learner::join(&c.url, "learner", dir.path()).await.unwrap().work(None).await.unwrap().accepted);
-        assert_eq!(c.ended().await, RunEnd::Complete);
-    });
-    let history = history(dir.path());
-    // By row: the largest cluster's answer and votes, and the second largest cluster's votes.
-    let votes = |step: u64| -> std::collections::BTreeMap<u64, (serde_json::Value, usize, usize)> {
-        let of = |outcome: &str| {
-            let clusters = &serde_json::from_str::<serde_json::Value>(outcome).unwrap()["clusters"];
-            let size = |index: usize| clusters[index]["samples"].as_array().map_or(0, Vec::len);
-            (clusters[0]["key"].clone(), size(0), size(1))
-        };
-        history.evals.iter().filter(|e| e.version == step).map(|e| (e.row, of(&e.outcome))).collect()
-    };
-    let start = votes(0);
-    assert_eq!([0, 1, 2].map(|step| votes(step).len()), [10, 3, 3]);
-    assert!(votes(1).keys().all(|row| !votes(2).contains_key(row)));
-    assert!(!history.steps[0].metrics.contains("anchor"));
-    let mut clear = 0;
-    let mut retained = 0;
-    for (step, row) in (0..).zip(&history.steps).skip(1) {
-        let sure =
-            |(_, first, second): &&(_, usize, usize)| (first - second).pow(2) >= 4 * (first + second) && *first > 0;
-        let now = votes(step);
-        let pairs: Vec<_> = now.iter().filter_map(|(row, now)| Some((Some(&start[row]).filter(sure)?, now))).collect();
-        let stand = pairs.iter().filter(|(start, now)| start.0 == now.0 && now.1 > now.2).count();
-        let line: serde_json::Value = serde_json::from_str(&row.metrics).unwrap();
-        let reported = line["anchor_groups"].as_f64().zip(line["anchor_kept_ratio"].as_f64());
-        assert_eq!(
-            reported.map_or((0, 0), |(n, share)| (n as usize, (n * share).round() as usize)),
-            (pairs.len(), stand)
-        );
-        clear += pairs.len();
-        retained += stand;
-    }
-    assert!((1..clear).contains(&retained), "some stand, and some do not: {retained} of {clear}");
 }
 
 #[test]

@@ -95,25 +95,6 @@ fn deadlines_count_heartbeats_and_leave_out_a_standstill() {
 }
 
 #[test]
-fn an_anchor_that_was_answered_ahead_is_not_asked_again() {
-    let mut config = quorum_core::RunConfig::default();
-    config.rollout.anchor_share = 1.0;
-    let anchors = quorum_core::anchor::Anchors::from_config(&config, 1);
-    let mut state = start_run(Terms { steps: 2, leased_slots: 1, max_lag: 1, anchors, ..terms() }, &["a"]);
-    let grants = state.grant(0.0, "a", 9).unwrap();
-    assert_eq!(
-        grants.iter().map(|grant| (grant.task.step, grant.version)).collect::<Vec<_>>(),
-        [(0, 0), (0, 0), (1, 0), (1, 0)]
-    );
-    for grant in grants {
-        state.submit(1.0, "a", grant.lease, grant.fence, 0).unwrap();
-        state.recorded(1.0, grant.task);
-    }
-    state.commit(2.0, 0, "next");
-    assert_eq!(state.phase(), Phase::Train { step: 1 });
-}
-
-#[test]
 fn a_learner_is_late_though_later_steps_are_answered_but_not_while_it_replays() {
     let mut state = start_run(Terms { leased_slots: 1, max_lag: 1, ..terms() }, &["a"]);
     let grant = grant_one(&mut state, 0.0, "a");

@@ -14,7 +14,6 @@ pub(super) fn terms() -> Terms {
         max_lag: 0,
         refill: 0,
         blind: 0,
-        anchors: Default::default(),
         drift: Default::default(),
         clear_anchors: 0,
         spelled: 0,

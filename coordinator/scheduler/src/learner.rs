@@ -132,7 +132,7 @@ impl RunState {
         self.committed += 1;
         self.record_progress(now);
 
-        // Groups and anchors of later steps may already be recorded.
+        // Groups of later steps may already be recorded.
         let is_of_later_step = |task: &Task| task.purpose.is_of_step() && task.step > step;
         self.done.retain(is_of_later_step);
         self.invalid_groups.retain(|task, _| is_of_later_step(task));

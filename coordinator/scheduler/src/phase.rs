@@ -1,6 +1,5 @@
 //! The phases of a run. The next phase is a function of the committed steps and the finished evaluations.
 
-use quorum_core::anchor::Anchors;
 use quorum_core::drift::DriftSchedule;
 use quorum_core::{Task, TaskKind, footprint};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -19,7 +18,6 @@ pub struct Terms {
     pub refill: u32,
     /// Number of prompts at the start of each step that are also sampled without their images.
     pub blind: u32,
-    pub anchors: Anchors,
     pub drift: DriftSchedule,
     /// The rows of each check for drift. The run's state sets it once the start model has voted.
     pub clear_anchors: u32,
@@ -106,8 +104,7 @@ impl Terms {
             Phase::Sample { step } => {
                 let train = enumerate_tasks(TaskKind::Train, step, self.leased_slots);
                 let blind = enumerate_tasks(TaskKind::Blind, step, self.blind);
-                let anchors = enumerate_tasks(TaskKind::Anchor, step, self.anchors.count_in_step(step));
-                train.chain(blind).chain(anchors).collect()
+                train.chain(blind).collect()
             }
             Phase::Evaluate { version } => {
                 let kinds = TaskKind::EVALUATION.into_iter();

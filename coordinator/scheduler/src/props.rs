@@ -4,8 +4,6 @@
 use super::fixtures::RANKS;
 use super::world::{Op, WORKERS, World};
 use proptest::prelude::*;
-use quorum_core::anchor::Anchors;
-use quorum_core::{RunConfig, TaskKind};
 
 fn any_op() -> impl Strategy<Value = Op> {
     let worker = 0..WORKERS.len();
@@ -36,14 +34,9 @@ proptest! {
     fn any_interleaving_keeps_the_invariants_and_ends(
         ranks in 1..4usize,
         lag in 0..4u64,
-        anchors in 0..3usize,
         ops in prop::collection::vec(any_op(), 0..250),
     ) {
-        // The first step samples all anchors, and each later step samples one.
-        let mut config = RunConfig::default();
-        config.rollout.anchor_share = 0.25;
-        config.rollout.prompts_per_step = 4;
-        let mut world = World::with_anchors(ranks, lag, Anchors::from_config(&config, anchors));
+        let mut world = World::new(ranks, lag);
         for op in &ops {
             world.apply(op);
         }
@@ -54,8 +47,6 @@ proptest! {
             prop_assert_eq!(world.groups_of(step).count(), 4);
         }
         let tasks_of = |step: u64| world.durable.keys().filter(move |task| task.step == step);
-        let anchored = |step| tasks_of(step).filter(|task| task.purpose == TaskKind::Anchor).count();
-        prop_assert_eq!([0, 1, 2, 3].map(anchored), [anchors, anchors.min(1), anchors.min(1), 0]);
         let evaluated = |version| tasks_of(version).filter(|task| !task.purpose.is_of_step()).count();
         // Two questions in three evaluation modes each, plus the teacher's questions.
         prop_assert_eq!([0, 1, 2, 3].map(evaluated), [6 + 3, 0, 6 + 1, 6]);

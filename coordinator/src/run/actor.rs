@@ -17,7 +17,6 @@ use super::preempt::Preempt;
 use crate::launcher::Roster;
 use crate::weights::{WeightStore, stored};
 use quorum_core::metric;
-use quorum_core::vote::VoteRecord;
 use quorum_proto::v1;
 use quorum_scheduler::{Phase, Recovered, Refusal, RunState, Seconds, Terms};
 use quorum_store::ledger::{CheckpointRow, Ledger, Recovery, SAMPLING_SECONDS, Write};
@@ -25,7 +24,7 @@ use quorum_store::record::Observer;
 use quorum_store::rundir::RunDir;
 use quorum_votes::evaluate::Evaluation;
 use quorum_votes::inputs::RunInputs;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -67,8 +66,6 @@ pub(super) struct Actor {
     /// The checkpoints that the ledger lists, newest first.
     pub(super) checkpoints: Vec<CheckpointRow>,
     pub(super) answers: PendingAnswers,
-    /// The start model's votes on the anchor questions, by row. They are loaded when they are first needed.
-    pub(super) start_votes: HashMap<u64, VoteRecord>,
     pub(super) given_up: GivenUp,
     /// The phase that was announced last.
     announced: Option<Phase>,
@@ -100,7 +97,6 @@ pub fn terms_of(inputs: &RunInputs) -> Terms {
         max_lag: if inputs.supervised() { 0 } else { c.rollout.max_lag.into() },
         refill: inputs.refill(),
         blind: inputs.blind(),
-        anchors: inputs.anchors,
         drift: inputs.drift.schedule,
         clear_anchors: 0,
         spelled: inputs.spelled(),
@@ -163,7 +159,6 @@ pub fn start(parts: Parts) -> Handle {
         evaluations: recovery.evaluations,
         checkpoints: recovery.checkpoints,
         answers: PendingAnswers::default(),
-        start_votes: HashMap::new(),
         given_up: GivenUp::new(recovery.bad_rows),
         announced: None,
         validated_step: None,

@@ -74,7 +74,7 @@ impl Actor {
             TaskKind::Train => self.inputs.config.rollout.prompts_per_step,
             TaskKind::Teach => self.state.terms().teacher_questions.get(&task.step).copied().unwrap_or(0),
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => return false,
-            TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => return false,
+            TaskKind::Blind | TaskKind::Spell => return false,
             TaskKind::AnchorVote | TaskKind::AnchorGreedy => return false,
         };
         // Refill prompts do not count.
@@ -104,12 +104,11 @@ impl Actor {
                 return Ok(vec![self.empty_vote(task)?]);
             }
             // The prompt itself is not at fault, so it is not skipped.
-            TaskKind::Blind | TaskKind::Anchor => {
+            TaskKind::Blind => {
                 let step = task.step + 1;
                 let why = reasons.last().map_or("", String::as_str);
-                let blind = task.purpose == TaskKind::Blind;
-                let how = if blind { "without its images, and counts in full" } else { "as an anchor" };
-                self.observed.note(format!("step {step}: row {row} has no vote {how}: {why}"));
+                self.observed
+                    .note(format!("step {step}: row {row} has no vote without its images, and counts in full: {why}"));
                 return Ok(vec![self.empty_vote(task)?]);
             }
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {

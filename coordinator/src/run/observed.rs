@@ -193,7 +193,6 @@ impl Observed {
         }
         let metrics = record.parsed_metrics.clone();
         for (key, gauge) in [
-            ("anchor_kept_ratio", &metric::VOTE_ANCHOR_KEPT_RATIO),
             ("blind_agreement_ratio", &metric::VOTE_BLIND_AGREEMENT_RATIO),
             ("pseudo_label_accuracy", &metric::VOTE_LABEL_ACCURACY_RATIO),
         ] {
@@ -207,7 +206,7 @@ impl Observed {
             }
         }
         self.tally.last_step = Some(metrics.clone());
-        // The first step since startup waits for the model to load, and may sample all anchors.
+        // The first step since startup waits for the model to load.
         let is_typical = self.tally.pace.newest().is_some();
         self.tally.pace.add(record.took, is_typical);
         self.observer.event(&Event::Step {

@@ -1,10 +1,9 @@
-//! Blind and anchor votes: which groups have the same majority without their images, and which anchors keep their
-//! answer. Read from the ledger, so that a replayed step gets the same results.
+//! Blind votes: which groups have the same majority without their images. They are read from the ledger, so that a
+//! replayed step gets the same results.
 
 use super::actor::Actor;
 use super::error::RunError;
 use quorum_core::TaskKind;
-use quorum_core::anchor::Retention;
 use quorum_core::vote::VoteRecord;
 use quorum_proto::v1;
 use quorum_votes::teacher_answer::TeacherAnswer;
@@ -46,18 +45,6 @@ impl Actor {
             same.extend(seen.stands_in(blind).map(|is| (group.slot, is)));
         }
         Ok(BlindComparison(same))
-    }
-
-    /// Compares the anchor votes of a complete step with the initial model's, which were taken in the first step.
-    pub(super) async fn anchor_retention(&mut self, step: u64) -> Result<Retention, RunError> {
-        if step == 0 || self.inputs.anchors.all == 0 {
-            return Ok(Retention::default());
-        }
-        if self.start_votes.is_empty() {
-            self.start_votes = self.side_votes(0, TaskKind::Anchor).await?;
-        }
-        let now = self.side_votes(step, TaskKind::Anchor).await?;
-        Ok(Retention::from_votes(now.iter().filter_map(|(row, now)| Some((self.start_votes.get(row)?, now)))))
     }
 
     /// A step's votes of one task kind, by row.

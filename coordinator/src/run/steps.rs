@@ -164,10 +164,6 @@ impl Actor {
         let groups = groups.into_iter().map(Group::try_from).collect::<Result<Vec<_>, _>>()?;
         measured.extend(audit::measure_accuracy(&self.inputs, &groups));
         measured.extend(blind.share().map(|same| ("blind_agreement_ratio".into(), same)));
-        let anchors = self.anchor_retention(step).await?;
-        if let Some(ratio) = anchors.share() {
-            measured.extend([("anchor_kept_ratio".into(), ratio), ("anchor_groups".into(), anchors.clear.into())]);
-        }
         let checks = self.inputs.drift.lock_log().list_checks();
         if let Some(check) = checks.iter().find(|check| check.step == step) {
             measured.extend([("drift_lost_ratio".into(), check.lost_share())]);

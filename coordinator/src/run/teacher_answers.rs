@@ -25,7 +25,7 @@ pub(super) fn imitated_row(group: &Group) -> Result<Write, RunError> {
 }
 
 impl Actor {
-    /// Applies a teacher, spelling, blind or anchor vote on a question, and returns the ledger write.
+    /// Applies a teacher, spelling, blind or drift vote on a question, and returns the ledger write.
     pub(super) fn add_side_vote(&mut self, task: Task, answer: TeacherAnswer) -> Result<Write, RunError> {
         let row = self.inputs.record(task)?.row;
         let json = serde_json::to_string(&answer)?;

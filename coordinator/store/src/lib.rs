@@ -8,3 +8,4 @@ pub mod ledger;
 pub mod mirror;
 pub mod record;
 pub mod rundir;
+pub mod upgrade;

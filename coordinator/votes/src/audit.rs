@@ -13,7 +13,7 @@ struct Share {
 /// The step metrics `pseudo_label_accuracy` and `response_accuracy`, as far as any of the groups has a label.
 pub fn measure_accuracy(inputs: &RunInputs, groups: &[Group]) -> Vec<(String, f64)> {
     let config = &inputs.config;
-    if !config.data.behaviours().audits || inputs.schema().is_some() || config.objective.kind.needs_responses() {
+    if inputs.schema().is_some() || config.objective.kind.needs_responses() {
         return Vec::new();
     }
     let samples = config.objective.kind.samples();

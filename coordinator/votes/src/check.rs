@@ -169,7 +169,7 @@ pub fn reward_or_grade(
         }
         // Only the vote is needed of a teacher in GRPO, of a question that was asked without its images, and of the
         // anchor questions that show drift.
-        TaskKind::Teach | TaskKind::Blind | TaskKind::Anchor | TaskKind::AnchorVote | TaskKind::AnchorGreedy => {
+        TaskKind::Teach | TaskKind::Blind | TaskKind::AnchorVote | TaskKind::AnchorGreedy => {
             Ok(Checked::Taught(TeacherAnswer::from_vote(group.vote), tokens))
         }
         // An evaluation asks each question greedily, at its usual temperature, and at a low one.

@@ -7,6 +7,7 @@ use super::speller::{Candidates, Speller};
 use super::teacher_answer::Response;
 use quorum_core::answer::Choices;
 use quorum_core::spelling::Fit;
+use quorum_core::spelling::names::spoken;
 use quorum_core::{RunConfig, Task};
 use quorum_data::{Dataset, Record};
 use quorum_model::{ModelError, Processor};
@@ -26,15 +27,15 @@ pub fn caption_tokens(config: &RunConfig, data: &mut Dataset, model: &Processor)
         Ok(())
     };
 
-    add_captions(ChoiceNames::from_list(config.data.choices.clone(), &config.data))?;
+    add_captions(ChoiceNames::from_list(config.data.choices.clone()))?;
     if let Some(schema) = data.schema() {
         for question in schema.questions.iter().filter(|question| question.is_enumeration()) {
-            add_captions(ChoiceNames::from_list(field_list(question), &config.data))?;
+            add_captions(ChoiceNames::from_list(field_list(question)))?;
         }
     }
     data.skip_where(|record| {
         let options = own_options(record, &config.data);
-        let added = add_captions(ChoiceNames::from_options(&options, &config.data));
+        let added = add_captions(ChoiceNames::from_options(&options));
         added.err().map(|error| error.to_string())
     });
     Ok(tokens)
@@ -84,7 +85,7 @@ impl RunInputs {
     pub fn check_choices(&self) -> Result<Option<String>, String> {
         let teacher_scores = self.config.teacher.scores && !self.config.teacher.has_voters();
         let is_scored = self.config.eval.scores || teacher_scores;
-        if !is_scored || !self.config.data.speaks_choices() {
+        if !is_scored {
             return Ok(self.warn_of_taught_sentence());
         }
         let records = Vec::from_iter((0..self.spelled()).filter_map(|slot| self.spelling_record(slot)));
@@ -134,11 +135,11 @@ impl RunInputs {
         for (&slot, response) in responses.iter() {
             let Some(record) = self.spelling_record(slot) else { continue };
             if spelling_group(record) == group {
-                let names = self.config.data.spoken(&self.choices(record).synonyms());
+                let names = Vec::from_iter(self.choices(record).synonyms().iter().map(|listed| spoken(listed)));
                 examples.push((response, names.concat()));
             }
         }
-        Speller::by(&self.config.data, &examples, processor)
+        Speller::infer(&examples, processor)
     }
 
     fn require_tokenizer(&self) -> Result<&Processor, NoSuchTask> {
@@ -157,7 +158,7 @@ impl RunInputs {
         let group = spelling_group(record);
         let options = own_options(record, &self.config.data);
         if !options.is_empty() {
-            let names = ChoiceNames::from_options(&options, &self.config.data);
+            let names = ChoiceNames::from_options(&options);
             return self.make_candidates(&names, group).map(Some);
         }
 
@@ -271,11 +272,11 @@ mod tests {
     }
 
     #[test]
-    fn options_after_z_are_choices_unless_a_stored_run_lacked_them() {
+    fn options_after_z_are_choices() {
         let record = Record { choices: (0..30).map(|i| format!("tree {}x", i + 1)).collect(), ..Record::default() };
-        let options = |rules| own_options(&record, &DataSection { rules, ..DataSection::default() });
-        assert_eq!([options(2).synonyms().len(), options(3).synonyms().len()], [26, 30]);
-        let grader = RunConfig::default().vote.grader().with_choices(options(3));
+        let options = own_options(&record, &DataSection::default());
+        assert_eq!(options.synonyms().len(), 30);
+        let grader = RunConfig::default().vote.grader().with_choices(options);
         for answer in ["28", "(28)", "(28) tree 28x", "tree 28x"] {
             assert!(grader.label("28").unwrap().accepts_answer(&grader.read(answer).unwrap()), "{answer}");
             assert_eq!(grader.choice(answer).as_deref(), Some("28"));

@@ -21,7 +21,7 @@ impl RunInputs {
             return None;
         }
         let name = find_listed_form(self, record, text)?;
-        if question.field.rules().checks_surroundings && is_unticked(text, &name) {
+        if is_unticked(text, &name) {
             return None;
         }
         let signs = |text: &str| text_key(text).replace(|c: char| c.is_alphanumeric() || "%*".contains(c), "");
@@ -71,10 +71,6 @@ fn read_list(question: &FieldQuestion, text: &str) -> Result<Reading, String> {
 fn read_label(inputs: &RunInputs, record: &Record, question: &FieldQuestion, text: &str) -> Result<String, String> {
     let field = &question.field;
     let quoted = || printable(text, 80);
-    if !field.reads_whole_values() {
-        let label = question.read(text, ColumnFormat::default()).or_else(|| inputs.grader(Some(record)).choice(text));
-        return label.ok_or_else(|| format!("`{}` is not {}", quoted(), printable(&field.describe_type(), 200)));
-    }
     match question.interpret(text, ColumnFormat::default()) {
         schema::Reading::Value(_) if field.is_free_text() && is_refusal_for_value(text) => {
             Err(format!("it refused: {}", quoted()))

@@ -3,14 +3,13 @@
 
 use crate::drift::DriftAnchors;
 use crate::known::{AnswersInUse, EarlierRow, KnownLabel, ListedNames};
-use crate::prompt_order::{OrderCache, count_refill_prompts, list_anchors, list_teacher_questions};
+use crate::prompt_order::{OrderCache, count_refill_prompts, list_teacher_questions};
 use crate::replay::Replay;
 use crate::sample_only::SampleOnly;
 use crate::scoring::Scoring;
 use crate::teacher::Votes;
 use crate::vocabulary::Vocabulary;
 use quorum_core::Task;
-use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use quorum_core::task::TaskKind;
 use quorum_data::dataset::SourceRow;
@@ -83,9 +82,6 @@ pub struct RunInputs {
     pub audit_labels: HashMap<u64, String>,
     /// The training rows with all their columns, in a run with reward functions.
     pub source_rows: HashMap<u64, SourceRow>,
-    pub anchors: Anchors,
-    /// Training-data indices of the anchors.
-    anchor_indices: Vec<usize>,
     pub drift: DriftAnchors,
     /// Grey images and drawn pages, which are added when a prompt first has them.
     later_blobs: Mutex<HashMap<String, ImageBytes>>,
@@ -125,11 +121,9 @@ impl RunInputs {
         }
 
         let train_len = train.input_rows().len();
-        let anchors = Anchors::from_config(&config, train_len);
         Self {
             config_digest: quorum_core::config::digest(&config),
             questions_by_teacher: list_teacher_questions(&config, &train),
-            anchor_indices: list_anchors(&config, train_len, anchors.all as usize),
             drift: DriftAnchors::new(&config, train_len),
             scoring: Scoring::new(&config, &train, test.as_ref(), model.processor.as_ref()),
             schema: Schema::from_section(&config.data),
@@ -140,7 +134,6 @@ impl RunInputs {
             model,
             model_files,
             blobs,
-            anchors,
             sample_only: None,
             within: None,
             is_other_model: false,
@@ -350,10 +343,6 @@ impl RunInputs {
             TaskKind::Train | TaskKind::Blind => {
                 let order = self.orders.get(&self.config, self.train_len(), task.step);
                 prompts.get(*order.get(slot)?)
-            }
-            TaskKind::Anchor => {
-                let anchor = self.anchors.at_index(task.step, task.slot)?;
-                prompts.get(*self.anchor_indices.get(anchor)?)
             }
             TaskKind::AnchorVote | TaskKind::AnchorGreedy => prompts.get(self.drift.find_index(task)?),
             TaskKind::Teach => {

@@ -1,10 +1,11 @@
 //! A run's state for scoring choices: its lists of answers, and the questions that show how the model spells them.
 
-use crate::speller::{Candidates, NameStyle, SPELLED, Speller};
+use crate::speller::{Candidates, SPELLED, Speller};
 use crate::teacher_answer::Response;
 use quorum_core::RunConfig;
 use quorum_core::answer::Choices;
 use quorum_core::config::DataSection;
+use quorum_core::spelling::names;
 use quorum_data::schema::FieldQuestion;
 use quorum_data::{Dataset, Record};
 use quorum_model::{ModelError, Processor};
@@ -28,11 +29,11 @@ pub(crate) struct Scoring {
 
 impl Scoring {
     pub fn new(config: &RunConfig, train: &Dataset, test: Option<&Dataset>, model: Option<&Processor>) -> Self {
-        let list = SharedList::new(config.data.choices.clone(), &config.data);
+        let list = SharedList::new(config.data.choices.clone());
         let mut field_lists = Vec::new();
         if let Some(schema) = train.schema().or(test.and_then(Dataset::schema)) {
             for question in &schema.questions {
-                field_lists.push(SharedList::new(field_list(question), &config.data));
+                field_lists.push(SharedList::new(field_list(question)));
             }
         }
 
@@ -138,16 +139,13 @@ pub fn field_list(question: &FieldQuestion) -> Vec<Vec<String>> {
 
 /// The options of the row itself, from a column or from the question's text.
 pub fn own_options(record: &Record, data: &DataSection) -> Choices {
-    const LETTERS: usize = 26;
     let options = &record.choices;
     if !data.schema.is_empty() {
         Choices::default()
     } else if options.is_empty() {
         Choices::in_question(&record.question)
-    } else if data.speaks_choices() {
-        Choices::lettered(options)
     } else {
-        Choices::lettered(&options[..options.len().min(LETTERS)])
+        Choices::lettered(options)
     }
 }
 
@@ -159,8 +157,8 @@ pub(crate) struct SharedList {
 }
 
 impl SharedList {
-    fn new(list: Vec<Vec<String>>, data: &DataSection) -> Self {
-        let names = ChoiceNames::from_list(list, data);
+    fn new(list: Vec<Vec<String>>) -> Self {
+        let names = ChoiceNames::from_list(list);
         let mut synonyms = Vec::new();
         for (listed, spoken) in names.listed.iter().zip(&names.spoken) {
             let mut all = listed.clone();
@@ -182,12 +180,12 @@ pub(crate) struct ChoiceNames {
 }
 
 impl ChoiceNames {
-    pub fn from_list(listed: Vec<Vec<String>>, data: &DataSection) -> Self {
-        Self { spoken: data.spoken(&listed), listed, is_lettered: false }
+    pub fn from_list(listed: Vec<Vec<String>>) -> Self {
+        Self { spoken: listed.iter().map(|listed| names::spoken(listed)).collect(), listed, is_lettered: false }
     }
 
-    pub fn from_options(options: &Choices, data: &DataSection) -> Self {
-        Self { is_lettered: true, ..Self::from_list(options.synonyms(), data) }
+    pub fn from_options(options: &Choices) -> Self {
+        Self { is_lettered: true, ..Self::from_list(options.synonyms()) }
     }
 
     /// The candidates for a model that writes its answers.
@@ -198,10 +196,9 @@ impl ChoiceNames {
 
     /// The candidates for a contrastive model. Of `red apple` and `red_apple`, only the first gets a caption.
     pub fn to_captions(&self, config: &RunConfig, model: &Processor) -> Result<Candidates, ModelError> {
-        let style = NameStyle::from_section(&config.data);
         let mut captioned = self.spoken.clone();
         for names in &mut captioned {
-            names.retain(|name| style.apply(name) == *name);
+            names.retain(|name| names::natural(name) == *name);
         }
         let candidates = Candidates::from_captions(&captioned, self.is_lettered, &config.teacher.caption, model)?;
         Ok(self.name_as_listed(candidates))

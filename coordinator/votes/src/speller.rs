@@ -8,7 +8,6 @@
 
 pub use super::scores::Candidates;
 use super::teacher_answer::Response;
-use quorum_core::config::DataSection;
 use quorum_core::spelling::names::natural;
 use quorum_core::spelling::{Fit, Spelling, distinguishing, mode};
 use quorum_model::{ModelError, Processor};
@@ -16,34 +15,11 @@ use quorum_model::{ModelError, Processor};
 /// Number of questions that the start model answers freely.
 pub const SPELLED: usize = 16;
 
-/// How a listed name is written for a model.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NameStyle {
-    /// In natural words: `red_apple` becomes `red apple`.
-    Natural,
-    AsListed,
-}
-
-impl NameStyle {
-    /// The style that a run's `data.rules` ask for.
-    pub fn from_section(data: &DataSection) -> Self {
-        if data.speaks_choices() { Self::Natural } else { Self::AsListed }
-    }
-
-    pub fn apply(self, name: &str) -> String {
-        match self {
-            Self::Natural => natural(name),
-            Self::AsListed => name.to_owned(),
-        }
-    }
-}
-
 /// How a model spells its answers and ends its responses.
 pub struct Speller {
     spelling: Spelling,
     /// The token that ends most responses.
     stop: Option<u32>,
-    style: NameStyle,
     /// How the free responses relate to the choices.
     pub fit: Fit,
 }
@@ -97,17 +73,8 @@ impl Candidates {
 impl Speller {
     /// Infers the spelling from free responses, each paired with all names of its question's choices.
     pub fn infer(responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
-        Self::by(&DataSection::default(), responses, processor)
-    }
-
-    /// As [`Self::infer`], by a run's `data.rules`.
-    pub fn by(data: &DataSection, responses: &[(&Response, Vec<String>)], processor: &Processor) -> Self {
         let texts: Vec<_> = responses.iter().map(|(response, names)| (response.text.as_str(), names.clone())).collect();
-        let style = NameStyle::from_section(data);
-        let spelling = match style {
-            NameStyle::Natural => Spelling::infer(&texts),
-            NameStyle::AsListed => Spelling::infer_any_frame(&texts),
-        };
+        let spelling = Spelling::infer(&texts);
 
         let finished = responses.iter().map(|(response, _)| response).filter(|response| !response.cut);
         let last_tokens = finished.filter_map(|response| response.tokens.last().copied());
@@ -115,12 +82,12 @@ impl Speller {
             Some((token, _)) => Some(token),
             None => processor.stop_tokens().first().copied(),
         };
-        Self { spelling, stop, style, fit: Fit::measure(&texts) }
+        Self { spelling, stop, fit: Fit::measure(&texts) }
     }
 
     /// The text of the response that gives this name.
     pub fn text(&self, name: &str) -> String {
-        self.spelling.spell(&self.style.apply(name))
+        self.spelling.spell(&natural(name))
     }
 
     /// The full response that gives this name, with its tokens.

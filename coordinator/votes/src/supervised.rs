@@ -43,7 +43,7 @@ impl RunInputs {
         let missing = |what: &str| NoSuchTask::new(format!("data.train, row {}: {what}", record.row));
         let written = record.response.as_deref().ok_or_else(|| missing("no response"))?;
         let processor = self.processor().ok_or_else(|| missing("no tokenizer to encode its response"))?;
-        let text = if self.config.data.behaviours().own_markup { strip_stop(processor, written) } else { written };
+        let text = strip_stop(processor, written);
         let text = text.to_owned();
         let tokens = encode_with_stop(processor, &text).map_err(|e| missing(&e.to_string()))?;
         let answers = [self.config.vote.answer(&text)];

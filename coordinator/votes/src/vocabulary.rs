@@ -58,11 +58,7 @@ impl RunInputs {
             _ => format!("token {token}"),
         };
         let names = Vec::from_iter(tokens.iter().take(MAX_NAMED).map(name)).join(", ");
-        let remedy = if self.config.data.behaviours().own_markup {
-            "check its chat template, and that eos_token_id in generation_config.json lists each token that ends a turn"
-        } else {
-            "a new run with today's data.rules lets it write its own markup"
-        };
+        let remedy = "check its chat template, and that eos_token_id in generation_config.json lists each token that ends a turn";
         Some(format!(
             "the model often wants to write {names}, which is forbidden, so its responses may be \
              nonsense; {remedy}"

@@ -1,11 +1,7 @@
-//! How the answers to one question are compared: the notation, the version of the rules and the question's choices.
+//! How the answers to one question are compared: the notation and the question's choices.
 
 use super::prose::{self, Form, unit};
 use super::{Choices, Label, MAX_BYTES, Notation, key_as_written, plain_integer};
-use crate::rules::VoteRules;
-
-/// The newest value of `vote.rules`.
-pub const RULES: u32 = crate::rules::vote::NEWEST;
 
 /// An answer in the form used for comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,25 +24,19 @@ impl Answer {
 #[derive(Debug, Clone)]
 pub struct Grader {
     notation: Notation,
-    rules: VoteRules,
     choices: Choices,
 }
 
 impl From<Notation> for Grader {
     fn from(notation: Notation) -> Self {
-        Self::new(notation, RULES)
+        Self { notation, choices: Choices::default() }
     }
 }
 
 impl Grader {
-    /// For a question without choices; `rules` is `vote.rules`.
-    pub fn new(notation: Notation, rules: u32) -> Self {
-        Self { notation, rules: VoteRules::new(rules), choices: Choices::default() }
-    }
-
-    /// For a question with these choices. Version 1 of the rules ignores them.
+    /// For a question with these choices.
     pub fn with_choices(self, choices: Choices) -> Self {
-        if self.rules.resolves_choices { Self { choices, ..self } } else { self }
+        Self { choices, ..self }
     }
 
     /// Parses an answer; `None` if it is empty.
@@ -84,7 +74,7 @@ impl Grader {
     /// Parses an answer, ignoring the choices. Also returns the number of steps used.
     pub(super) fn read_alone(&self, answer: &str) -> (Option<Answer>, u64) {
         let answer = answer.trim();
-        let form = match !self.rules.reads_prose || answer.len() > MAX_BYTES || plain_integer(answer).is_some() {
+        let form = match answer.len() > MAX_BYTES || plain_integer(answer).is_some() {
             true => Form::Spelling(answer.to_owned(), String::new()),
             false => prose::form(answer, self.notation),
         };

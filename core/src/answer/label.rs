@@ -34,7 +34,7 @@ impl Label {
         listed.unwrap_or_else(|| label.split(OR).map(str::to_owned).collect())
     }
 
-    /// Parses a label with the newest rules; `None` if it has no accepted answer. Runs use [`Grader::label`] instead.
+    /// Parses the label of a question without choices; `None` if it has no accepted answer.
     pub fn parse(label: &str, notation: Notation) -> Option<Self> {
         Grader::from(notation).label(label)
     }

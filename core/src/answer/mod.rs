@@ -84,9 +84,9 @@ mod wide;
 mod work;
 
 pub use choices::Choices;
-pub use extract::{ExtractRule, closes_thought, extract, extract_by, opened_thought};
+pub use extract::{ExtractRule, closes_thought, extract, opened_thought};
 pub use grade::{GradeError, grade, grade_by, grade_response, grade_response_by, grader_of_line};
-pub use grader::{Answer, Grader, RULES};
+pub use grader::{Answer, Grader};
 pub use label::Label;
 pub use orders::OptionOrders;
 pub(crate) use prose::unit::covers;

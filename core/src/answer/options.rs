@@ -180,8 +180,6 @@ fn find_end_of_option(last: &str, others: &[String]) -> Option<usize> {
 /// Options on lines of their own, anywhere in the text; empty unless there are two or more, lettered from A on.
 ///
 /// The grader falls back on this for rows without options.
-/// It is kept apart from [`in_text`] because their behaviour is versioned separately: this one by `vote.rules`, and
-/// that one by `data.rules`.
 pub(super) fn on_lines(question: &str) -> Vec<String> {
     let lines = pattern!(r"(?m)^(?i:options: |choices: )? *\(?([A-Z])[.):] +(\S.*)$").captures_iter(question);
     let mut options = Vec::new();

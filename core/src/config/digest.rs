@@ -1,17 +1,22 @@
 //! The digest of the settings that determine a run's result.
-//! Keys added later leave the digests of older runs unchanged.
 
 use super::{
-    CacheSection, CheckpointSection, ClusterSection, ForgettingSection, OnTrip, Reduction, ReplaySection,
-    RolloutSection, RunConfig, SentinelSection, TeacherSection,
+    CacheSection, CheckpointSection, ClusterSection, ForgettingSection, Reduction, ReplaySection, RolloutSection,
+    RunConfig, SentinelSection, TeacherSection,
 };
 use crate::objective::Correction;
 use crate::reward::RewardFunction;
-use crate::rules;
 
-/// BLAKE3 of the settings that determine a run's result: everything except paths, addresses, timeouts, thread counts
-/// and user commands.
+/// BLAKE3 of the settings that determine a run's result.
 pub fn digest(config: &RunConfig) -> String {
+    // Serialising plain structs of numbers and strings cannot fail.
+    let text = serde_json::to_string(&keep_decisive_settings(config)).unwrap_or_default();
+    blake3::hash(text.as_bytes()).to_hex().to_string()
+}
+
+/// Gives fixed values to the settings that leave a run's result alone: paths, addresses, timeouts, thread counts and
+/// user commands.
+pub fn keep_decisive_settings(config: &RunConfig) -> RunConfig {
     let mut c = config.clone();
     c.run.dir = String::new();
     c.run.mirror = String::new();
@@ -26,7 +31,6 @@ pub fn digest(config: &RunConfig) -> String {
     // Covered by the content hash of the data.
     c.data.answer_lists = false;
     c.data.render_on_demand = false;
-    c.data.rules = rules::data::version_in_digest(c.data.rules);
     // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();
     // So are the known labels.
@@ -35,11 +39,10 @@ pub fn digest(config: &RunConfig) -> String {
     c.teacher.timeout_seconds = TeacherSection::default().timeout_seconds;
     // A run that an endpoint stopped must resume with other fields. Its ballots enter the ledger all at once.
     c.teacher.extra_body = String::new();
-    // These timeouts are pinned so that existing digests stay valid.
-    c.cluster = ClusterSection { lease_seconds: 120.0, step_seconds: 1800.0, ..ClusterSection::default() };
-    c.checkpoint = CheckpointSection { keep_best: false, ..CheckpointSection::default() };
+    c.cluster = ClusterSection::default();
+    c.checkpoint = CheckpointSection::default();
     // The sentinel may be reconfigured on resume; its earlier actions are in the ledger.
-    c.sentinel = SentinelSection { on_trip: OnTrip::Note, drift: false, ..SentinelSection::default() };
+    c.sentinel = SentinelSection::default();
     c.cache = CacheSection::default();
     c.forgetting = ForgettingSection::default();
     // The replayed questions and their answers are stored in the ledger.
@@ -47,7 +50,6 @@ pub fn digest(config: &RunConfig) -> String {
         path.clear();
     }
     c.learner.threads = 0;
-    c.pool.rules = rules::pool::version_in_digest(&c);
     if c.rollout.max_lag == 0 {
         // If the log-probs agree there is nothing to correct, and otherwise the run is not bitwise reproducible anyway.
         c.objective.correction = Correction::None;
@@ -70,8 +72,5 @@ pub fn digest(config: &RunConfig) -> String {
         c.learner.ranks = 1;
         c.learner.reduction = Reduction::Fast;
     }
-    // Serialising plain structs of numbers and strings cannot fail.
-    let text = serde_json::to_string(&c).unwrap_or_default();
-    let text = serde_json::from_str(&text).map_or(text, super::younger::without);
-    blake3::hash(text.as_bytes()).to_hex().to_string()
+    c
 }

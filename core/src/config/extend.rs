@@ -1,5 +1,4 @@
-//! Pure functions for runs that were extended with more steps: the resulting configuration, and which checkpoints still
-//! belong to the run.
+//! Pure functions for runs that were extended with more steps.
 
 use super::{RunConfig, RunSection};
 use std::ops::Range;
@@ -45,18 +44,6 @@ impl RunConfig {
         more.run.steps = steps;
         more
     }
-
-    /// This configuration and those it was extended from, newest first.
-    /// The run's checkpoints may have been written under any of them.
-    pub fn generations(&self) -> Vec<Self> {
-        let earlier = self.run.extended_from.iter().enumerate().rev().map(|(i, steps)| {
-            let mut then = self.clone();
-            then.run.steps = *steps;
-            then.run.extended_from.truncate(i);
-            then
-        });
-        std::iter::once(self.clone()).chain(earlier).collect()
-    }
 }
 
 #[cfg(test)]
@@ -68,10 +55,8 @@ mod tests {
         let first = load(None, &["run.steps=4".into()]).unwrap();
         let third = first.extended(6).extended(9);
         assert_eq!((&third.run.extended_from[..], third.run.steps), (&[4, 6][..], 9));
-        let digests: Vec<String> = third.generations().iter().map(digest).collect();
-        assert_eq!(digests, [&third, &first.extended(6), &first].map(digest));
         assert_ne!(
-            digests[0],
+            digest(&third),
             digest(&load(None, &["run.steps=9".into()]).unwrap()),
             "an extended run says that it is one"
         );

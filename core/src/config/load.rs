@@ -3,7 +3,7 @@
 use super::error::ConfigError;
 use super::merge::{at, flatten, merge, put};
 use super::overlay::Overlay;
-use super::{RunConfig, exported, foreign, methods, presets, prompt_files, recipes, younger};
+use super::{RunConfig, exported, foreign, methods, presets, prompt_files, recipes};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -11,39 +11,83 @@ use toml::{Table, Value};
 /// Mistakes found so far.
 type Mistakes = Vec<ConfigError>;
 
-/// Merges defaults, recipe, a file and `key=value` overrides, and validates the result. The bundled recipe applies only
-/// if it is requested (`preset=digits`) or if no file, model or data is given, so it never affects another model or
-/// data set implicitly.
+/// Changes or refuses the settings of one source before they are merged.
+pub type Rewrite = fn(&mut Table, SourceKind) -> Result<(), ConfigError>;
+
+/// Where settings come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SourceKind {
+    /// A file or an override of the user's.
+    Given,
+    /// A run's own configuration.
+    Resolved,
+}
+
+/// Loads configurations, and passes each of their sources through `rewrite` first.
+#[derive(Clone, Copy)]
+pub struct Loader {
+    pub rewrite: Rewrite,
+}
+
+/// Takes all settings as they are.
+const PLAIN: Loader = Loader { rewrite: |_, _| Ok(()) };
+
+impl Loader {
+    /// Merges defaults, recipe, a file and `key=value` overrides, and validates the result. The bundled recipe applies
+    /// only if it is requested (`preset=digits`) or if no file, model or data is given, so it never affects another
+    /// model or data set implicitly.
+    ///
+    /// # Errors
+    /// Reports all errors together: unknown keys, wrong types, values out of range and conflicting settings.
+    pub fn load(self, file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, ConfigError> {
+        gather(BaseSettings::Given(file), overrides, self.rewrite).settle()
+    }
+
+    /// Reads the resolved configuration of a run directory, with overrides.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_resolved(self, file: &Path, overrides: &[String]) -> Result<RunConfig, ConfigError> {
+        gather(BaseSettings::Resolved(Overlay::read(file)?), overrides, self.rewrite).settle()
+    }
+
+    /// Parses the text of a resolved configuration. Errors name its `origin`.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn parse_resolved(self, text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
+        gather(BaseSettings::Resolved(Overlay::parse(text, origin.to_owned())?), &[], self.rewrite).settle()
+    }
+
+    /// Like [`Self::load`], but returns a best-effort configuration with its recipe and all errors instead of failing.
+    pub fn examine(self, file: Option<&Path>, overrides: &[String]) -> Examined {
+        let Gathered { config, recipe, method, mistakes, remarks, prompt_files } =
+            gather(BaseSettings::Given(file), overrides, self.rewrite);
+        let foreign::Remarks { notes, without_effect } = remarks;
+        let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
+        Examined { config: config.unwrap_or_default(), recipe, method, mistakes, notes, without_effect, prompt_files }
+    }
+}
+
+/// [`Loader::load`] for settings that Quorum itself has put together.
 ///
 /// # Errors
-/// Reports all errors together: unknown keys, wrong types, values out of range and conflicting settings.
+/// As [`Loader::load`].
 pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<RunConfig, ConfigError> {
-    let gathered = gather(BaseSettings::Given(file), overrides);
-    settle(gathered.config, gathered.mistakes)
+    PLAIN.load(file, overrides)
 }
 
-/// Reads the resolved configuration of a run directory, with overrides.
-/// Keys added after the run began get their legacy values.
-///
-/// # Errors
-/// As [`load`].
-pub fn load_resolved(file: &Path, overrides: &[String]) -> Result<RunConfig, ConfigError> {
-    let mut overlay = Overlay::read(file)?;
-    younger::complete(&mut overlay.table);
-    let gathered = gather(BaseSettings::Resolved(overlay), overrides);
-    settle(gathered.config, gathered.mistakes)
+/// [`Loader::examine`] for such settings.
+pub fn examine(file: Option<&Path>, overrides: &[String]) -> Examined {
+    PLAIN.examine(file, overrides)
 }
 
-/// Parses a resolved configuration from the ledger or the reply to Join.
-/// Keys added after it was written get their legacy values.
+/// Parses what [`to_toml`] has written, as in the reply to Join.
 ///
 /// # Errors
 /// As [`load`].
 pub fn from_toml(text: &str, origin: &str) -> Result<RunConfig, ConfigError> {
-    let mut overlay = Overlay::parse(text, origin.to_owned())?;
-    younger::complete(&mut overlay.table);
-    let gathered = gather(BaseSettings::Resolved(overlay), &[]);
-    settle(gathered.config, gathered.mistakes)
+    PLAIN.parse_resolved(text, origin)
 }
 
 /// The configuration with these `key=value` settings, each of which changes only its own key.
@@ -58,8 +102,7 @@ pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunCon
         let Overlay { table: settings, origin } = Overlay::setting(item, &known)?;
         merge(&mut table, settings, &known, "", &origin, &mut mistakes);
     }
-    let gathered = finish(table, &known, mistakes);
-    settle(gathered.config, gathered.mistakes)
+    finish(table, &known, mistakes).settle()
 }
 
 /// The dotted keys that a file and overrides set themselves, without those of recipes and presets.
@@ -91,15 +134,6 @@ pub struct Examined {
     pub prompt_files: Vec<PathBuf>,
 }
 
-/// Like [`load`], but returns a best-effort configuration with its recipe and all errors instead of failing.
-pub fn examine(file: Option<&Path>, overrides: &[String]) -> Examined {
-    let Gathered { config, recipe, method, mistakes, remarks, prompt_files } =
-        gather(BaseSettings::Given(file), overrides);
-    let foreign::Remarks { notes, without_effect } = remarks;
-    let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
-    Examined { config: config.unwrap_or_default(), recipe, method, mistakes, notes, without_effect, prompt_files }
-}
-
 /// The resolved configuration as TOML.
 pub fn to_toml(config: &RunConfig) -> Result<String, ConfigError> {
     toml::to_string_pretty(config).map_err(|e| ConfigError::Invalid(vec![e.to_string()]))
@@ -119,6 +153,17 @@ struct Gathered {
     mistakes: Mistakes,
     remarks: foreign::Remarks,
     prompt_files: Vec<PathBuf>,
+}
+
+impl Gathered {
+    /// Returns the configuration, or all errors together.
+    fn settle(mut self) -> Result<RunConfig, ConfigError> {
+        match (self.config, self.mistakes.len()) {
+            (Some(config), 0) => Ok(config),
+            (_, 1) => Err(self.mistakes.remove(0)),
+            _ => Err(ConfigError::Invalid(self.mistakes.iter().flat_map(ConfigError::mistakes).collect())),
+        }
+    }
 }
 
 /// What the overrides apply to.
@@ -154,7 +199,7 @@ fn read_overlays(
     foreign::Translated { overlays, remarks: foreign::Remarks::default() }
 }
 
-fn gather(base: BaseSettings, overrides: &[String]) -> Gathered {
+fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathered {
     let mut mistakes = Mistakes::new();
     let known = match to_table(&RunConfig::default()) {
         Ok(table) => table,
@@ -165,6 +210,10 @@ fn gather(base: BaseSettings, overrides: &[String]) -> Gathered {
     let is_resolved = matches!(base, BaseSettings::Resolved(_));
     let first_unresolved = usize::from(is_resolved);
     let foreign::Translated { mut overlays, remarks } = read_overlays(base, overrides, &known, &mut mistakes);
+    for (index, overlay) in overlays.iter_mut().enumerate() {
+        let kind = if index < first_unresolved { SourceKind::Resolved } else { SourceKind::Given };
+        mistakes.extend(rewrite(&mut overlay.table, kind).err());
+    }
     overlays.iter_mut().skip(first_unresolved).for_each(Overlay::normalize_sources);
     let prompt_files = prompt_files::resolve(&mut overlays, first_unresolved, &mut mistakes);
 
@@ -218,15 +267,6 @@ fn counts_steps<'a>(layers: impl Iterator<Item = &'a Overlay>, mistakes: &mut Mi
         }
     }
     by_steps
-}
-
-/// Returns the configuration, or all errors together.
-fn settle(config: Option<RunConfig>, mut mistakes: Mistakes) -> Result<RunConfig, ConfigError> {
-    match (config, mistakes.len()) {
-        (Some(config), 0) => Ok(config),
-        (_, 1) => Err(mistakes.remove(0)),
-        _ => Err(ConfigError::Invalid(mistakes.iter().flat_map(ConfigError::mistakes).collect())),
-    }
 }
 
 fn finish(table: Table, known: &Table, mut mistakes: Mistakes) -> Gathered {

@@ -9,7 +9,7 @@ const OFF_AT_ZERO: [&str; 5] =
     ["eval.every", "eval.questions", "checkpoint.keep_every", "rollout.top_k", "optim.warmup_steps"];
 
 /// The value at a dotted key.
-pub(super) fn at<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
+pub fn at<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
     match key.split_once('.') {
         Some((head, rest)) => at(table.get(head)?.as_table()?, rest),
         None => table.get(key),
@@ -88,7 +88,7 @@ fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigErro
 }
 
 /// Dotted keys of all values.
-pub(super) fn flatten(table: &Table, prefix: &str, out: &mut Vec<String>) {
+pub fn flatten(table: &Table, prefix: &str, out: &mut Vec<String>) {
     for (key, value) in table {
         let path = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
         match value {

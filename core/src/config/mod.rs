@@ -22,26 +22,23 @@ mod sections;
 pub mod sources;
 mod train;
 mod validate;
-mod versions;
 pub(crate) mod voters;
-mod younger;
 
 pub use crate::vote::Truncated;
 pub use aliases::{ALIASES, Alias};
 pub use aliases::{Conversion, alias};
-pub use digest::digest;
+pub use digest::{digest, keep_decisive_settings};
 pub use error::ConfigError;
 pub use explain::{Key, Section, annotated, explain, key, reference, sections};
 pub use foreign::BARE_OVERRIDES;
-pub use load::{Examined, examine, from_toml, load, load_resolved, to_table, to_toml};
+pub use load::{Examined, Loader, SourceKind, examine, from_toml, load, to_table, to_toml};
 pub use load::{apply_settings, list_given_keys};
-pub use merge::put;
+pub use merge::{at, flatten, put};
 pub use methods::methods;
 pub use presets::{preset, preset_names};
 pub use recipes::{BUNDLED, preset_message};
 pub use sections::*;
 pub use train::*;
-pub use versions::keep_stored_versions;
 
 use crate::health::ANOTHER_MODEL;
 use crate::reward::RewardSource;
@@ -114,7 +111,7 @@ impl RunConfig {
 
     /// The bytes of `checkpoint.texts_mb` that are reserved for the responses of evaluations.
     pub fn evaluation_text_bytes(&self) -> u64 {
-        let evaluates = self.eval.enabled && !self.data.test.is_empty() && self.data.behaviours().audits;
+        let evaluates = self.eval.enabled && !self.data.test.is_empty();
         if evaluates { self.checkpoint.texts_mb.saturating_mul(1_000_000) / 4 } else { 0 }
     }
 
@@ -130,7 +127,7 @@ impl RunConfig {
             TaskKind::Train => self.objective.kind.samples() && self.objective.kind.uses_rewards(),
             TaskKind::Teach => self.imitates(),
             TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => false,
-            TaskKind::Blind | TaskKind::Anchor | TaskKind::Spell => false,
+            TaskKind::Blind | TaskKind::Spell => false,
             TaskKind::AnchorVote | TaskKind::AnchorGreedy => false,
         };
         rewarded && self.rollout.reward.rule().judged.is_some()
@@ -155,7 +152,7 @@ impl RunConfig {
 
     /// Whether workers ever answer with a trained adapter on the projector.
     pub fn samples_with_projector_adapter(&self) -> bool {
-        let relabels = self.teacher.votes() && self.teacher.every > 0 || self.rollout.anchor_share > 0.0;
+        let relabels = self.teacher.votes() && self.teacher.every > 0;
         self.train.lora.projector_rank > 0 && (self.objective.kind.samples() || self.has_test() || relabels)
     }
 
@@ -167,7 +164,7 @@ impl RunConfig {
     /// Whether workers may answer anything between the publication of this version and the next update.
     pub fn may_sample_version(&self, version: u64) -> bool {
         let rollout = &self.rollout;
-        let samples_in_steps = self.objective.kind.samples() || rollout.anchor_share > 0.0 || rollout.blind_share > 0.0;
+        let samples_in_steps = self.objective.kind.samples() || rollout.blind_share > 0.0;
         let is_first_or_last = version == 0 || version >= self.run.steps;
         let evaluates = self.has_test() && version.is_multiple_of(self.eval.every);
         let begins_round = self.teacher_rounds().iter().any(|round| round.start == version);

@@ -19,7 +19,6 @@ impl RunConfig {
         let reward = self.rollout.reward.rule();
         let is_program = matches!(self.rollout.reward, RewardSource::Command | RewardSource::Function);
         let obstacles = [
-            (!self.vote.behaviours().resolves_choices, "vote.rules = 1, which knows no options"),
             (!self.data.schema.is_empty(), "data.schema, whose fields have no lettered options"),
             (
                 !matches!(self.objective.kind, ObjectiveKind::Grpo | ObjectiveKind::Imitation),

@@ -2,11 +2,9 @@
 //!
 //! This happens once, when a configuration is loaded. A run stores the resulting text, so it does not need the files.
 
-use super::DataSection;
 use super::error::ConfigError;
 use super::merge::at;
 use super::overlay::Overlay;
-use crate::rules::DataRules;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior};
 use regex::{Captures, Regex};
 use std::path::{Path, PathBuf};
@@ -23,11 +21,6 @@ const FUEL: u64 = 100_000;
 
 /// Replaces file names and Jinja in the overlays from `first` on. Returns the files that were read.
 pub(super) fn resolve(overlays: &mut [Overlay], first: usize, mistakes: &mut Vec<ConfigError>) -> Vec<PathBuf> {
-    let version = overlays.iter().rev().find_map(|overlay| at(&overlay.table, "data.rules")?.as_integer());
-    let version = version.and_then(|version| u32::try_from(version).ok()).unwrap_or(DataSection::default().rules);
-    if !DataRules::new(version).foreign_prompts {
-        return Vec::new();
-    }
     let mut reader = PromptReader::default();
     let overlays = &mut overlays[first..];
     mistakes.extend(reader.resolve_system(overlays).err());
@@ -204,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_once_and_only_by_new_rules() {
+    fn files_are_read_once() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("system prompt.txt");
         std::fs::write(&file, "\u{feff}Be careful.\r\nBe brief.\r\n").unwrap();
@@ -212,8 +205,8 @@ mod tests {
         assert_eq!(with(&[&setting]).unwrap().template.system, "Be careful.\nBe brief.");
         assert!(with(&["data.template=gone.jinja"]).unwrap_err().contains("cannot read the file gone.jinja"));
 
-        let older = with(&[&setting, "data.rules=7"]).unwrap();
-        assert_eq!(older.template.system, file.display().to_string());
-        assert_eq!(from_toml(&to_toml(&older).unwrap(), "stored").unwrap(), older);
+        let mut stored = with(&[]).unwrap();
+        stored.template.system = file.display().to_string();
+        assert_eq!(from_toml(&to_toml(&stored).unwrap(), "stored").unwrap(), stored);
     }
 }

@@ -1,7 +1,6 @@
 //! How many rows the check for drift asks, and after which steps. Both grow with the run, to keep its cost small.
 
 use super::MIN_CLEAR_ROWS;
-use crate::anchor;
 use crate::config::RunConfig;
 use crate::reward::RewardSource;
 
@@ -10,6 +9,8 @@ const START_VOTES: u32 = 16;
 
 /// The smallest sample of rows, and the fewest prompts that a checked run trains on.
 const MIN_ROWS: u64 = 64;
+/// Enough to measure a share to about six percentage points.
+const MAX_ROWS: u64 = 256;
 /// Training prompts for each row of the sample, and for each row of each check.
 const PROMPTS_PER_ROW: u64 = 8;
 const PROMPTS_PER_ANSWER: u64 = 2;
@@ -33,7 +34,7 @@ impl DriftSchedule {
             return Self::default();
         }
         let prompts = count_prompts(config);
-        let rows = (prompts / PROMPTS_PER_ROW).clamp(MIN_ROWS, anchor::MOST.into());
+        let rows = (prompts / PROMPTS_PER_ROW).clamp(MIN_ROWS, MAX_ROWS);
         let checks = (prompts / (PROMPTS_PER_ANSWER * rows)).clamp(MIN_CHECKS, MAX_CHECKS);
         let mut every = config.run.horizon(0).div_ceil(checks);
         // Check the steps that are saved, as only those can be advised.

@@ -1,13 +1,9 @@
-//! Measures agreement between voters beyond chance, and derives their weights assuming independent errors.
+//! Measures agreement between voters beyond chance.
 
-use super::{Ballots, Doubt, Evidence, Strengths, mean};
-use crate::pool::{MIN_KAPPA, MIN_ROWS, sameness, summed};
+use super::Ballots;
+use crate::pool::{MIN_KAPPA, MIN_ROWS, summed};
 use std::ops::Range;
 
-/// Cap on a voter's estimated reliability, which keeps its weight finite.
-const MAX_RELIABILITY: f64 = 0.98;
-/// Floor on chance agreement, which applies even if answers never recur.
-const MIN_CHANCE: f64 = 0.01;
 /// Agreement that exceeds chance by no more than this is a rounding error.
 const ROUNDING_ERROR: f64 = 1e-9;
 /// Two voters look like copies if their kappa exceeds each one's kappa with a third voter by this much.
@@ -105,34 +101,6 @@ impl Pairs {
         self.voters().any(|other| self.kappa(voter, other) > 0.0)
     }
 
-    /// Unnormalised voter weights under older rules. Unconfirmed voters get 0, unless no voter is confirmed.
-    /// Two that only confirm each other get equal weight.
-    pub fn strengths(&self, rows: &[&Ballots]) -> Strengths {
-        let log_odds = Vec::from_iter(self.voters().map(|voter| self.estimate_log_odds(voter)));
-        if log_odds.iter().any(Option::is_some) {
-            let by_voter = log_odds.into_iter().map(|odds| odds.unwrap_or(0.0)).collect();
-            return Strengths { by_voter, evidence: Evidence::Agreement, doubt: None };
-        }
-        let is_any_confirmed = self.voters().any(|voter| self.confirmed(voter));
-        let mut by_voter = Vec::new();
-        for voter in self.voters() {
-            let has_weight = if is_any_confirmed { self.confirmed(voter) } else { answers_vary(rows, voter) };
-            by_voter.push(if has_weight { 1.0 } else { 0.0 });
-        }
-        Strengths { by_voter, evidence: Evidence::None, doubt: Some(Doubt::NoEvidence) }
-    }
-
-    /// Gives a voter that shares too few rows with the others to be tested the strength of the weakest confirmed one.
-    pub fn lift_untested(&self, strengths: &mut [f64]) {
-        let weakest = strengths.iter().copied().filter(|&strength| strength > 0.0).reduce(f64::min).unwrap_or(0.0);
-        for voter in self.voters() {
-            let is_tested = self.list_partners(voter).any(|pair| pair.has_enough_rows());
-            if !is_tested {
-                strengths[voter] = weakest;
-            }
-        }
-    }
-
     /// The pairs of these voters that agree far more with each other than with the rest. Of several voters that are
     /// all alike, each is paired with the first.
     pub fn find_copies(&self, voters: &[usize]) -> Vec<[usize; 2]> {
@@ -166,36 +134,4 @@ impl Pairs {
         }
         has_outsider
     }
-
-    /// The voter's log-odds of being right, which are the best weight for a majority vote.
-    fn estimate_log_odds(&self, voter: usize) -> Option<f64> {
-        let partners = Vec::from_iter(self.voters().filter(|&other| self.kappa(voter, other) > 0.0));
-        let reliability = self.estimate_reliability(voter, &partners)?;
-        let pairs = partners.iter().filter_map(|&partner| self.table[voter][partner]);
-        let chance = mean(pairs.map(|pair| pair.chance))?.max(MIN_CHANCE);
-        Some((reliability / ((1.0 - reliability) * chance)).ln_1p())
-    }
-
-    /// The share of the rows on which the voter knows the answer, assuming that it guesses on the rest (Dawid and
-    /// Skene's model with one parameter a voter). `None` unless two of its partners also agree with each other.
-    ///
-    /// In that model two voters' kappa is the product of their reliabilities, so the three kappas among any three
-    /// voters give the square of each one's reliability.
-    fn estimate_reliability(&self, voter: usize, partners: &[usize]) -> Option<f64> {
-        let mut squares = Vec::new();
-        for (position, &first) in partners.iter().enumerate() {
-            for &second in &partners[position + 1..] {
-                let between_partners = self.kappa(first, second);
-                if between_partners > 0.0 {
-                    squares.push(self.kappa(voter, first) * self.kappa(voter, second) / between_partners);
-                }
-            }
-        }
-        let mean_square = mean(squares.into_iter())?;
-        Some(mean_square.sqrt().min(MAX_RELIABILITY))
-    }
-}
-
-fn answers_vary(rows: &[&Ballots], voter: usize) -> bool {
-    sameness(rows.iter().filter_map(|row| row[voter].answer())) < 1.0
 }

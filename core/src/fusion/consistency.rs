@@ -49,17 +49,16 @@ struct VoterExcess {
 }
 
 impl VoterExcess {
-    fn measure(rows: &[&Ballots], voter: usize, neighbours: &[Vec<Nearest>], guarded: bool) -> Self {
+    fn measure(rows: &[&Ballots], voter: usize, neighbours: &[Vec<Nearest>]) -> Self {
         let answers = rows.iter().filter_map(|row| row[voter].answer());
         let chance = sameness(answers.clone());
-        let by_features =
-            Vec::from_iter(neighbours.iter().map(|near| measure_excess(rows, voter, near, chance, guarded)));
+        let by_features = Vec::from_iter(neighbours.iter().map(|near| measure_excess(rows, voter, near, chance)));
         let mut by_row = Vec::with_capacity(rows.len());
         for row in 0..rows.len() {
             by_row.push(mean(by_features.iter().filter_map(|excess| excess[row])));
         }
         let mut overall = mean(by_row.iter().flatten().copied()).unwrap_or(0.0);
-        if guarded && is_partial(answers.count(), rows.len()) {
+        if is_partial(answers.count(), rows.len()) {
             let compared = by_row.iter().flatten().count() as f64;
             overall *= compared / (compared + UNPROVEN_ROWS);
         }
@@ -71,14 +70,14 @@ impl VoterExcess {
     }
 }
 
-fn measure_excess(rows: &[&Ballots], voter: usize, neighbours: &[Nearest], chance: f64, guarded: bool) -> Excess {
+fn measure_excess(rows: &[&Ballots], voter: usize, neighbours: &[Nearest], chance: f64) -> Excess {
     let counts = summed(rows.iter().filter_map(|row| row[voter].answer()).map(|answer| (answer, 1.0)));
     let mut excess = vec![None; rows.len()];
     for (row, near) in neighbours.iter().enumerate() {
         let Some(own) = rows[row][voter].answer() else { continue };
         // If only two rows have this answer, only one neighbour can agree. Counting more would punish a voter for
         // knowing rare answers, which in a small pool are most of them.
-        let could_agree = if guarded { counts[&own] as usize - 1 } else { NEIGHBOURS };
+        let could_agree = counts[&own] as usize - 1;
         let answers = near.iter().filter_map(|&(neighbour, _)| rows[neighbour][voter].answer()).take(could_agree);
         excess[row] = mean(answers.map(|answer| f64::from(answer == own) - chance));
     }
@@ -86,12 +85,7 @@ fn measure_excess(rows: &[&Ballots], voter: usize, neighbours: &[Nearest], chanc
 }
 
 /// Scores each voter; `None` if no voter has features. A large pool is subsampled to evenly spaced rows.
-pub(super) fn measure<'a>(
-    rows: &[&'a Ballots],
-    voters: usize,
-    guarded: bool,
-    threads: usize,
-) -> Option<Consistency<'a>> {
+pub(super) fn measure<'a>(rows: &[&'a Ballots], voters: usize, threads: usize) -> Option<Consistency<'a>> {
     let rows = Vec::from_iter(rows.iter().copied().step_by(rows.len().div_ceil(BLOCK)));
     let mut feature_owners = Vec::new();
     let mut neighbours = Vec::new();
@@ -105,7 +99,7 @@ pub(super) fn measure<'a>(
     if neighbours.is_empty() {
         return None;
     }
-    let excesses = (0..voters).map(|voter| VoterExcess::measure(&rows, voter, &neighbours, guarded)).collect();
+    let excesses = (0..voters).map(|voter| VoterExcess::measure(&rows, voter, &neighbours)).collect();
     let ranking = VoterRanking::new(excesses);
     let doubt = ranking.find_doubt(&feature_owners);
     Some(Consistency { rows, neighbours, scores: ranking.scores, doubt })

@@ -1,10 +1,9 @@
-//! Fusion under a run's rules: weighs the voters, looks for suspect ones, and fuses rows with both in mind.
+//! Weighs the voters, looks for suspect ones, and fuses rows with both in mind.
 
 use super::consistency::is_partial;
 use super::majority::SIGHTED;
 use super::suspects::{Coarse, Suspect, find_constant_answer};
 use super::{Ballot, Ballots, Doubt, Evidence, VoterStatistics, Weighing, fuse};
-use crate::config::PoolSection;
 
 /// The least weight and trust of a voter whose share was not set by hand, so that a row that only it answers has a
 /// label.
@@ -17,10 +16,10 @@ pub struct Fuser {
     pub suspects: Vec<Suspect>,
     /// For each voter, whether another agrees with it beyond chance.
     pub confirmed: Vec<bool>,
-    /// `None` under rules that take the plain weighted mean.
-    guards: Option<Guards>,
+    guards: Guards,
 }
 
+#[derive(Default)]
 struct Guards {
     weights: Vec<f32>,
     /// For each voter, the most confidence that a row can have if no better voter answers it.
@@ -29,24 +28,16 @@ struct Guards {
 }
 
 impl Fuser {
-    /// The arguments are those of [`super::weigh`].
-    pub fn fit(
-        rows: &[&Ballots],
-        fixed: &[Option<f32>],
-        one_question: bool,
-        rules: &PoolSection,
-        threads: usize,
-    ) -> Self {
-        let measured = VoterStatistics::new(rows, fixed.len(), one_question, rules.behaviours(), threads);
+    /// `fixed` has each voter's configured share, if any. Images are compared only if `one_question` is true.
+    pub fn fit(rows: &[&Ballots], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Self {
+        let measured = VoterStatistics::new(rows, fixed.len(), one_question, threads);
         let confirmed = (0..fixed.len()).map(|voter| measured.pairs.confirmed(voter)).collect();
-        let mut fuser = Self { weighing: measured.weigh(fixed), suspects: Vec::new(), confirmed, guards: None };
-        if !rules.guards_fusion() {
-            return fuser;
-        }
+        let mut fuser =
+            Self { weighing: measured.weigh(fixed), suspects: Vec::new(), confirmed, guards: Guards::default() };
         let mut varying = Vec::new();
         for voter in (0..fixed.len()).filter(|&voter| fixed[voter] != Some(0.0)) {
             match find_constant_answer(rows, voter) {
-                Some(_) if rules.favours_majority() && is_seconded_by_all(&measured, voter) => {}
+                Some(_) if is_seconded_by_all(&measured, voter) => {}
                 Some(answer) => fuser.suspects.push(Suspect::Constant { voter, answer }),
                 None => varying.push(voter),
             }
@@ -56,7 +47,7 @@ impl Fuser {
         }
         fuser.note_copies(&measured, &varying, fixed);
         let overruled = if one_question { fuser.note_coarse(&measured, &varying, fixed) } else { Vec::new() };
-        fuser.guards = Some(Guards::new(&fuser.weighing, fixed, overruled, rules));
+        fuser.guards = Guards::new(&fuser.weighing, fixed, overruled);
         fuser
     }
 
@@ -90,7 +81,7 @@ impl Fuser {
 
     /// A row's answers with their shares of the vote, the likeliest first.
     pub fn fuse(&self, row: &Ballots) -> Vec<(usize, f32)> {
-        self.guards.as_ref().map_or_else(|| fuse(row, &self.weighing.weights), |guards| guards.fuse(row))
+        self.guards.fuse(row)
     }
 }
 
@@ -101,12 +92,12 @@ fn is_seconded_by_all(measured: &VoterStatistics, voter: usize) -> bool {
 }
 
 impl Guards {
-    fn new(weighing: &Weighing, fixed: &[Option<f32>], overruled: Vec<Coarse>, rules: &PoolSection) -> Self {
+    fn new(weighing: &Weighing, fixed: &[Option<f32>], overruled: Vec<Coarse>) -> Self {
         let consistency = weighing.consistency.as_ref().filter(|_| weighing.evidence == Evidence::Consistency);
         let merits = consistency.unwrap_or(&weighing.weights);
         let voting = (0..fixed.len()).filter(|&voter| weighing.weights[voter] > 0.0);
         let mut best = voting.map(|voter| merits[voter]).fold(f32::MIN_POSITIVE, f32::max);
-        if rules.favours_majority() && consistency.is_none() {
+        if consistency.is_none() {
             // These weights only break ties, so all voters but blind ones are trusted alike.
             best *= SIGHTED as f32;
         }

@@ -37,7 +37,6 @@ pub use fuser::Fuser;
 pub use suspects::Suspect;
 
 use crate::pool::{Features, MIN_KAPPA, MIN_ROWS, summed};
-use crate::rules::pool::PoolRules;
 use serde::{Deserialize, Serialize};
 
 /// If voters differ on at most this share of the rows, their weights hardly affect the labels.
@@ -121,12 +120,6 @@ pub fn differ<T: PartialEq>(mut answers: impl Iterator<Item = T>) -> bool {
     answers.next().is_some_and(|first| answers.any(|other| other != first))
 }
 
-/// Computes the voters' weights on `rows`, as the first `pool.rules` do. `fixed` has each voter's configured share, if
-/// any. Images are compared only if `one_question` is true.
-pub fn weigh(rows: &[&Ballots], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Weighing {
-    VoterStatistics::new(rows, fixed.len(), one_question, PoolRules::new(1), threads).weigh(fixed)
-}
-
 /// The voters' weights before they are normalised, and what they rest on.
 struct Strengths {
     by_voter: Vec<f64>,
@@ -139,17 +132,15 @@ struct VoterStatistics<'a> {
     rows: &'a [&'a Ballots],
     pairs: agreement::Pairs,
     consistency: Option<consistency::Consistency<'a>>,
-    rules: PoolRules,
 }
 
 impl<'a> VoterStatistics<'a> {
-    fn new(rows: &'a [&'a Ballots], voters: usize, one_question: bool, rules: PoolRules, threads: usize) -> Self {
-        let guarded = rules.guards_fusion;
+    fn new(rows: &'a [&'a Ballots], voters: usize, one_question: bool, threads: usize) -> Self {
         // Where nearly every answer is unique, the few that recur would decide the weights alone.
-        let has_classes = !guarded || (0..voters).any(|voter| has_repeats(rows, voter));
+        let has_classes = (0..voters).any(|voter| has_repeats(rows, voter));
         let compares_images = rows.len() >= MIN_ROWS && one_question && voters > 1 && has_classes;
-        let consistency = compares_images.then(|| consistency::measure(rows, voters, guarded, threads)).flatten();
-        Self { rows, pairs: agreement::Pairs::measure(rows, voters), consistency, rules }
+        let consistency = compares_images.then(|| consistency::measure(rows, voters, threads)).flatten();
+        Self { rows, pairs: agreement::Pairs::measure(rows, voters), consistency }
     }
 
     fn estimate_strengths(&self, voters: usize) -> Strengths {
@@ -158,17 +149,13 @@ impl<'a> VoterStatistics<'a> {
         }
         if let Some(consistency) = &self.consistency
             && consistency.scores.iter().any(|&score| score >= MIN_KAPPA)
-            && (!self.rules.favours_majority || self.may_overrule_majority(consistency))
+            && self.may_overrule_majority(consistency)
         {
             let is_confirmed = self.pairs.confirmed(leader(&consistency.scores));
             let doubt = if is_confirmed { consistency.doubt } else { Some(Doubt::Unconfirmed) };
             return Strengths { by_voter: consistency.strengths(), evidence: Evidence::Consistency, doubt };
         }
-        if self.rules.favours_majority {
-            majority::count_votes(&self.pairs, self.rows, voters)
-        } else {
-            self.pairs.strengths(self.rows)
-        }
+        majority::count_votes(&self.pairs, self.rows, voters)
     }
 
     /// Consistency gives one voter nearly all of the weight. That settles a dispute between two, but a majority of
@@ -188,12 +175,8 @@ impl<'a> VoterStatistics<'a> {
         let voters = fixed.len();
         let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
         let Strengths { by_voter: mut strengths, evidence, doubt } = self.estimate_strengths(voters);
-        if self.rules.guards_fusion {
-            match consistency.as_ref().filter(|_| evidence == Evidence::Consistency) {
-                Some(consistency) => consistency.favour_surer(&mut strengths),
-                None if self.rules.favours_majority => {}
-                None => pairs.lift_untested(&mut strengths),
-            }
+        if let Some(consistency) = consistency.as_ref().filter(|_| evidence == Evidence::Consistency) {
+            consistency.favour_surer(&mut strengths);
         }
         let differing = rows.iter().filter(|row| differ(row.iter().filter_map(Ballot::answer))).count();
         let free = (0..voters).filter(|&v| fixed[v].is_none() && answered[v] > 0).count();

@@ -155,7 +155,7 @@ mod tests {
                 rows.extend(answers.map(|fine| make_row(fine, image)));
             }
             let rows = Vec::from_iter(rows.iter().map(|row| &row[..]));
-            let consistency = consistency::measure(&rows, 2, true, 1).unwrap();
+            let consistency = consistency::measure(&rows, 2, 1).unwrap();
             Coarse::find(&rows, 0, 1).unwrap().is_borne_out(&consistency)
         };
         assert!(is_borne_out(6), "40 % beyond chance");

@@ -60,10 +60,7 @@
 //!   - Collapsing: with `rollout.blind_share`: half of the majorities or more are the same without the images, 30
 //!     points more than at the start.
 //!   - Watch: 15 points more than at the start.
-//! - `drift`, which the check of the module `drift` also reports
-//!   - Collapsing: with `rollout.anchor_share`: 20 points fewer of the start model's clear majorities are retained than
-//!     at the start (taken as 75 % at least), and 3 standard errors.
-//!   - Watch: 10 points and 2 standard errors; neither applies if labels, a program or another run supply the signal.
+//! - `drift`, which the check of the module `drift` reports
 //! - `variety`
 //!   - Watch: the groups of a step vote for less than half as many different answers as at the start.
 //! - `falling_apart`
@@ -282,7 +279,6 @@ fn assess_steps(points: &[Point], fields: &[FieldShares], probes: &[Probe], conf
     fields::judge(head, tail, fields, &mut found);
     trend::judge(head, tail, probes, &mut found);
     trend::blind(head, tail, config.rollout.blind_share.into(), &mut found);
-    trend::drift(head, tail, config, &mut found);
     setup::judge(points, recent(points, w), config, &mut found);
     let mut reasons = found.0;
     if config.objective.distils() {

@@ -35,9 +35,6 @@ pub struct Point {
     pub majorities: Option<f64>,
     /// Among prompts also sampled without their images, the share with the same majority.
     pub blind: Option<f64>,
-    /// Number of the start model's clear majorities that were sampled again; `anchor_kept` is the share retained.
-    pub anchors: Option<f64>,
-    pub anchor_kept: Option<f64>,
     /// Groups that the learner dropped for having no reward signal, including quarantined ones.
     pub dropped: Option<f64>,
     /// Groups whose rewards differ, and so have non-zero advantages.
@@ -92,8 +89,6 @@ impl Point {
             common_answer: get("common_answer_ratio").filter(|_| get("answered_ratio") != Some(0.0)),
             majorities: get("distinct_majorities"),
             blind: get("blind_agreement_ratio"),
-            anchors: get("anchor_groups"),
-            anchor_kept: get("anchor_kept_ratio"),
             dropped: get("groups_dropped"),
             used: get("groups_used"),
             blank: get("blank_questions_ratio"),
@@ -149,12 +144,6 @@ pub(super) fn largest(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> 
 pub(super) fn share(points: &[Point], get: impl Fn(&Point) -> Option<f64>) -> Option<f64> {
     let groups = sum(points, |p| p.groups)?;
     sum(points, get).map(|n| n / groups)
-}
-
-/// Share of these steps' anchors whose majority is retained.
-pub(super) fn anchor_retention(points: &[Point]) -> Option<f64> {
-    let retained = sum(points, |p| Some(p.anchors? * p.anchor_kept?))?;
-    sum(points, |p| p.anchors).filter(|n| *n > 0.0).map(|n| retained / n)
 }
 
 /// Total number of groups in these steps.

@@ -2,10 +2,10 @@
 //! a resumed run trips at the same step as an uninterrupted one. The coordinator decides how to react.
 
 use super::fields::FieldShares;
-use super::point::{Point, Probe, anchor_retention, groups, mean};
+use super::point::{Point, Probe, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
-use super::trend::{FAR, STANDING};
+use super::trend::FAR;
 use super::{Level, NoSignal, Reason, SPREAD, assess_steps, ends, is_early, window};
 use crate::config::RunConfig;
 
@@ -37,7 +37,7 @@ pub const GRAVE_FOR_FIELDS: [&str; 2] = ["absent_field", "one_value"];
 /// Shares that are high in a healthy run. However a run collapses, one of them falls before its health level turns bad.
 const SIGNS: [fn(&Point) -> Option<f64>; 3] = [|p| p.agreement, |p| p.answered, |p| Some(1.0 - p.common_answer?)];
 /// Rules that, at any level, signal a decline that `SIGNS` may miss.
-const TURNS: [&str; 7] = ["absent_field", "accuracy", "blind", "drift", "kl", "length", "one_value"];
+const TURNS: [&str; 6] = ["absent_field", "accuracy", "blind", "kl", "length", "one_value"];
 /// A fall from the best value of up to this size is ignored.
 const SLIGHT: f64 = 0.05;
 
@@ -168,7 +168,7 @@ impl Sentinel {
     /// The last step at which every sign that has since fallen far was still near its best, within a tenth of its fall.
     fn turn(&self) -> u64 {
         let points = &self.points;
-        let (head, now) = ends(points, window(points)).unwrap_or_default();
+        let (_, now) = ends(points, window(points)).unwrap_or_default();
         let held = |metric: &dyn Fn(&[Point]) -> Option<f64>, best: f64| {
             let now = metric(now)?;
             let limit = best - (best - now) / 10.0;
@@ -179,11 +179,7 @@ impl Sentinel {
             (best - now > 2.0 * SLIGHT).then(|| (1..=points.len()).rev().find(good).unwrap_or(0) as u64)
         };
         let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
-        // Anchors count only when the reason is drift, since a healthy run also loses some.
-        let drifts = self.reason.as_ref().is_some_and(|reason| reason.rule == "drift");
-        let anchors =
-            if drifts { held(&anchor_retention, anchor_retention(head).unwrap_or(0.0).max(STANDING)) } else { None };
-        signs.chain(anchors).min().unwrap_or(u64::MAX)
+        signs.min().unwrap_or(u64::MAX)
     }
 }
 
@@ -255,16 +251,6 @@ mod tests {
     }
 
     #[test]
-    fn anchors_that_fall_at_once_trip_and_leave_no_step_sound() {
-        let run = |retained: f64| {
-            let first = Point::from_metrics(&start());
-            [vec![first], vec![Point { anchors: Some(7.0), anchor_kept: Some(retained), ..first }; 40]].concat()
-        };
-        assert_eq!(follow(&run(0.0), &[]), (Some((9, "drift")), 0));
-        assert_eq!(follow(&run(0.6), &[]).0, None);
-    }
-
-    #[test]
     fn agreement_on_what_to_say_whatever_is_asked_trips_early() {
         let (trip, sound) = follow(&hard(), &[]);
         // A quarter of the accuracy was lost after ten steps, so that checkpoint must not count as healthy.
@@ -289,16 +275,6 @@ mod tests {
                 assert!((45..=60).contains(&sound), "{rule} within {steps} steps: sound until {sound}");
             }
         }
-    }
-
-    #[test]
-    fn a_drift_is_sound_until_its_first_anchors_fell() {
-        let retained = |step: usize| 1.0 - 0.01 * step.saturating_sub(30) as f64;
-        let point =
-            |step| Point { anchors: Some(20.0), anchor_kept: Some(retained(step)), ..Point::from_metrics(&start()) };
-        // Steps 50 to 59 are 24.5 points down, and the fifth window beyond 20.
-        // Steps 31 to 33 are the last within a tenth of that.
-        assert_eq!(follow(&(1..=90).map(point).collect::<Vec<_>>(), &[]), (Some((59, "drift")), 33));
     }
 
     #[test]

@@ -110,27 +110,6 @@ fn a_teacher_is_told_of_as_one() {
 }
 
 #[test]
-fn a_policy_that_drifts_is_told_by_as_many_anchors_as_it_takes() {
-    let assess_with = |set: &str, anchors: f64, to: f64| {
-        let config =
-            crate::config::load(None, &["model.path=m", "data.train=d", "data.train_labels=l", set].map(str::to_owned))
-                .unwrap();
-        let steps = |retained: f64| {
-            vec![Point::from_metrics(&with(json!({"anchor_groups": anchors, "anchor_kept_ratio": retained}))); 25]
-        };
-        let health = super::assess(&[steps(0.95), steps(to)].concat(), &[], &config);
-        assert!(health.reasons.iter().all(|reason| reason.rule == "drift"), "{health:?}");
-        health.level
-    };
-    use Level::{Collapsing, Healthy, Watch};
-    let own = "rollout.reward=majority";
-    assert_eq!([0.86, 0.84, 0.76, 0.74].map(|to| assess_with(own, 20.0, to)), [Healthy, Watch, Watch, Collapsing]);
-    // Twenty at each end: falls of 23, 25, 41 and 43 points are 1.96, 2.08, 2.97 and 3.08 standard errors.
-    assert_eq!([0.72, 0.7, 0.54, 0.52].map(|to| assess_with(own, 2.0, to)), [Healthy, Watch, Watch, Collapsing]);
-    assert_eq!(assess_with("rollout.reward=ground_truth", 20.0, 0.3), Healthy);
-}
-
-#[test]
 fn fewer_answers_over_all_prompts_are_a_doubt() {
     let assess_with = |steps: usize, from: f64, to: f64| {
         let of = |majorities: f64| vec![Point::from_metrics(&with(json!({"distinct_majorities": majorities}))); steps];

@@ -1,10 +1,7 @@
 //! Relative rules: has the run got worse since its start? `setup` checks whether it could learn in the first place.
 
-use super::point::{Point, Probe, anchor_retention, groups, mean, sum};
+use super::point::{Point, Probe, groups, mean, sum};
 use super::{Level, Reasons, SPREAD, level, percent};
-use crate::anchor;
-use crate::config::RunConfig;
-use crate::reward::RewardSource;
 use crate::text::count;
 
 /// The keys to change first when training is too aggressive.
@@ -13,9 +10,6 @@ pub(super) const SLOWER: &[&str] = &["optim.learning_rate", "objective.beta"];
 const LONGER_OR_SLOWER: &[&str] = &["rollout.max_new_tokens", "optim.learning_rate", "objective.beta"];
 /// KL from the start model, in nats per token, above which the policy has collapsed.
 pub(super) const FAR: f64 = 10.0;
-/// Minimum share of its clear majorities that an untrained model retains when resampled.
-/// If the first steps show less, drift had already begun.
-pub(super) const STANDING: f64 = 0.75;
 
 /// The values at which a rule reports `Watch` and `Collapsing`.
 struct Thresholds {
@@ -191,42 +185,6 @@ pub(super) fn blind(head: &[Point], tail: &[Point], blind_share: f64, found: &mu
     );
     let keys = &["optim.learning_rate", "objective.beta", "objective.blind_weight"];
     found.add("blind", level(Level::Collapsing, is_collapsing, is_suspect), keys, text);
-}
-
-/// The rule for a policy that abandons the start model's clear majorities.
-/// The first steps measure how many are lost by chance.
-pub(super) fn drift(head: &[Point], tail: &[Point], config: &RunConfig, found: &mut Reasons) {
-    const FALL: Thresholds = Thresholds { watch: 0.1, collapse: 0.2 };
-
-    // A policy trained on an external signal may rightly overturn the start model's answers.
-    if config.rewards_by_labels() || config.rollout.reward == RewardSource::Command || !config.teacher.run.is_empty() {
-        return;
-    }
-    let Some(now) = anchor_retention(tail) else { return };
-    let measured_start = anchor_retention(head).filter(|&share| share >= STANDING);
-    let retention = Trend { start: measured_start.unwrap_or(STANDING), now };
-
-    // A start that is assumed rather than measured has no sampling error.
-    let head_term = if measured_start.is_some() { 1.0 / count_anchors(head) } else { 0.0 };
-    let tail_term = 1.0 / count_anchors(tail);
-    let pooled = (retention.start + retention.now) / 2.0;
-    let standard_error = (pooled * (1.0 - pooled) * (head_term + tail_term)).sqrt();
-
-    let is_collapsing = retention.fell_by(FALL.collapse, 3.0 * standard_error);
-    let is_suspect = retention.fell_by(FALL.watch, 2.0 * standard_error);
-    let text = format!(
-        "the policy keeps {} of the initial model's clear majorities ({} {}): it is drifting",
-        percent(retention.now),
-        percent(retention.start),
-        if measured_start.is_some() { "at the start" } else { "or more would without training" }
-    );
-    found.add("drift", level(Level::Collapsing, is_collapsing, is_suspect), SLOWER, text);
-}
-
-/// The sample size of these steps. Resampling an anchor adds little information, so the count is capped at the maximum
-/// number of anchors.
-fn count_anchors(steps: &[Point]) -> f64 {
-    sum(steps, |point| point.anchors).unwrap_or(1.0).min(anchor::MOST.into())
 }
 
 /// The rule for fewer distinct answers. Never worse than `Watch`, since learning to spell each choice one way has the

@@ -1,7 +1,7 @@
 //! Averages each row's answers with those of its most similar images.
 //!
 //! Most neighbours of a rare answer's image show something else, and some answers do not show in the features at all.
-//! So the guarded step changes a label only on clear evidence. Other disagreement lowers the row's confidence, which
+//! So this step changes a label only on clear evidence. Other disagreement lowers the row's confidence, which
 //! brings it forward in a review.
 //!
 //! Two images are as similar as the cosine of their mean image tokens, centred over the pool. A row keeps at least half
@@ -32,12 +32,6 @@ pub(super) fn check_related(rows: &[&Row], leads: &BTreeMap<usize, f64>, nearest
     (!pairs.is_empty() && observed - chance < MIN_KAPPA * (1.0 - chance)).then_some(Alone::Unrelated)
 }
 
-/// Averages every row with all its neighbours.
-pub(super) fn average(rows: &[Distribution], nearest: &[Nearest]) -> Vec<Distribution> {
-    let mix_row = |(row, near): (usize, &Nearest)| mix(rows, row, near, NEIGHBOURS_WEIGHT);
-    nearest.iter().enumerate().map(mix_row).collect()
-}
-
 /// Gives `near` this weight together, and the row the rest.
 fn mix(rows: &[Distribution], row: usize, near: &[(usize, f32)], weight: f64) -> Distribution {
     let own = if near.is_empty() { 1.0 } else { 1.0 - weight };
@@ -47,7 +41,7 @@ fn mix(rows: &[Distribution], row: usize, near: &[(usize, f32)], weight: f64) ->
 }
 
 /// Averages every row with the neighbours that are evidence about it, and leaves only those in `nearest`.
-pub(super) fn average_guarded(rows: &[Distribution], nearest: &mut Vec<Nearest>) -> Vec<Distribution> {
+pub(super) fn average(rows: &[Distribution], nearest: &mut Vec<Nearest>) -> Vec<Distribution> {
     let clusters = Clusters::measure(rows, nearest);
     let counted = Vec::from_iter((0..rows.len()).map(|row| clusters.choose_neighbours(row)));
     let averaged = counted.iter().enumerate().map(|(row, near)| clusters.average(row, near)).collect();

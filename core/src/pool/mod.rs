@@ -128,8 +128,8 @@ impl<'a> QuestionRows<'a> {
     }
 
     /// Puts the most confident answer first. Ties go to `favoured`, then to the answer that was seen first.
-    fn rank_answers(&self, distribution: &mut Distribution, favoured: Option<usize>) {
-        let tie_order = |answer: usize| (Some(answer) != favoured, self.first_seen[&answer]);
+    fn rank_answers(&self, distribution: &mut Distribution, favoured: usize) {
+        let tie_order = |answer: usize| (answer != favoured, self.first_seen[&answer]);
         distribution.sort_by(|&(left, left_confidence), &(right, right_confidence)| {
             right_confidence.total_cmp(&left_confidence).then_with(|| tie_order(left).cmp(&tie_order(right)))
         });
@@ -187,22 +187,16 @@ fn label_question(rows: &[&Row], rule: &PoolSection, threads: usize) -> Result<V
         return Err(Unpooled::RareAnswers);
     }
     let question = QuestionRows::new(rows);
-    let guarded = rule.behaviours().guards_steps;
 
     let mut similar = find_similar(rows, rule, threads);
     let correction = prior::correct(&question, &similar, rule, threads);
     let alone = trim_neighbours(&question, &mut similar, rule.neighbours as usize);
-    let averaged = if guarded {
-        averaging::average_guarded(&correction.distributions, &mut similar)
-    } else {
-        averaging::average(&correction.distributions, &similar)
-    };
+    let averaged = averaging::average(&correction.distributions, &mut similar);
 
     let mut labels = Vec::with_capacity(rows.len());
     for (row, mut confidences) in averaged.into_iter().enumerate() {
         let corrected = &correction.distributions[row];
-        let favoured = guarded.then(|| leader(corrected));
-        question.rank_answers(&mut confidences, favoured);
+        question.rank_answers(&mut confidences, leader(corrected));
         labels.push(PseudoLabel {
             candidates: question.list_candidates(row, corrected, &confidences),
             alone: alone[row],
@@ -275,7 +269,7 @@ fn leader(distribution: &[(usize, f64)]) -> usize {
 
 /// As many of each row's most similar images as any step needs.
 fn find_similar(rows: &[&Row], rule: &PoolSection, threads: usize) -> Vec<Nearest> {
-    let for_prior = if rule.behaviours().guards_steps && rule.prior > 0.0 { prior::ALIKE } else { 0 };
+    let for_prior = if rule.prior > 0.0 { prior::ALIKE } else { 0 };
     let wanted = for_prior.max(rule.neighbours as usize);
     if wanted == 0 {
         return vec![Vec::new(); rows.len()];

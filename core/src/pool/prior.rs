@@ -6,8 +6,7 @@
 //! absent answer splits a cluster.
 //!
 //! Each answer's probability is divided by its mean over the pool, raised to the power `pool.prior`. That mean has a
-//! floor of a quarter of a typical answer's, so that an answer which never occurs is not blown up. `pool.rules=1`
-//! always corrects and has no floor, which gains more if the model is weak and every listed answer is common.
+//! floor of a quarter of a typical answer's, so that an answer which never occurs is not blown up.
 //!
 //! The correction applies only if local models' scores decide most of the vote, and if it makes similar rows agree
 //! clearly more.
@@ -46,20 +45,16 @@ pub(super) fn correct(
     // Votes contain only answers that the model generated, so they need no guard against listed answers that never
     // occur.
     let has_scores = question.rows.iter().any(|row| !row.voted);
-    let guarded = rule.behaviours().checks_prior && rule.prior > 0.0 && has_scores;
+    let guarded = rule.prior > 0.0 && has_scores;
     let prior = AnswerPrior::new(question, guarded);
     let corrected = prior.divide_rows(rule.prior);
     if !guarded {
         return CorrectedRows { distributions: corrected, turned_off: false };
     }
-    if !improves_agreement(question, &corrected, similar, rule, threads) {
+    if !improves_agreement(question, &corrected, similar, threads) {
         return CorrectedRows { distributions: prior.leave_uncorrected(), turned_off: true };
     }
-    let distributions = if rule.behaviours().guards_steps {
-        keep_supported(prior.leave_uncorrected(), &corrected, similar)
-    } else {
-        corrected
-    };
+    let distributions = keep_supported(prior.leave_uncorrected(), &corrected, similar);
     CorrectedRows { distributions, turned_off: false }
 }
 
@@ -119,21 +114,17 @@ fn sum_weights(weights: &Distribution) -> f64 {
     weights.iter().map(|&(_, weight)| weight).sum()
 }
 
-/// Whether similar rows agree more after the correction, by as much as the rules ask.
+/// Whether similar rows agree more after the correction, by a clear margin.
 fn improves_agreement(
     question: &QuestionRows,
     corrected: &[Distribution],
     similar: &[Nearest],
-    rule: &PoolSection,
     threads: usize,
 ) -> bool {
     let before = Vec::from_iter(question.rows.iter().map(|row| row.own_answer()));
     let after = Vec::from_iter(corrected.iter().map(|distribution| leader(distribution)));
     let alike_in_scores = find_similar_scores(&subsample(question.rows), &list_common_answers(question), threads);
     let by_scores = measure_gain(&subsample(&before), &subsample(&after), &alike_in_scores);
-    if !rule.behaviours().guards_steps {
-        return by_scores > 0.0;
-    }
     let has_images = similar.iter().any(|near| !near.is_empty());
     let by_images = if has_images { measure_gain(&before, &after, similar) } else { by_scores };
     let falls_short = by_scores.min(by_images) <= 0.0 || by_scores.midpoint(by_images) <= CLEAR_GAIN;

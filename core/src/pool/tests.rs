@@ -6,7 +6,7 @@ fn row(answers: &[(usize, f32)], features: &[f32]) -> Row {
 }
 
 fn labelled(rows: &[Row], prior: f32, neighbours: u32, keep: f32) -> Vec<PseudoLabel> {
-    pseudo_labels(rows, &PoolSection { prior, neighbours, keep, rules: 2 }, 2).into_iter().map(Result::unwrap).collect()
+    pseudo_labels(rows, &PoolSection { prior, neighbours, keep }, 2).into_iter().map(Result::unwrap).collect()
 }
 
 fn answers(labels: &[PseudoLabel]) -> Vec<usize> {
@@ -28,23 +28,6 @@ fn the_most_confident_share_of_each_answer_is_kept() {
     assert_eq!(labelled(&rows, 0.0, 0, 0.5).iter().map(|l| (l.rank, l.of)).nth(21), Some((9, 10)));
 }
 
-#[test]
-fn the_first_prior_always_divides_by_the_share() {
-    let labelled = |rows: &[Row], prior, neighbours, keep| {
-        let rule = PoolSection { prior, neighbours, keep, rules: 1 };
-        Vec::from_iter(pseudo_labels(rows, &rule, 2).into_iter().map(Result::unwrap))
-    };
-    let biased = |i| if i % 2 == 0 { row(&[(0, 0.9), (1, 0.1)], &[]) } else { row(&[(0, 0.6), (1, 0.4)], &[]) };
-    let rows: Vec<Row> = (0..20).map(biased).collect();
-    assert_eq!(answers(&labelled(&rows, 0.0, 0, 1.0)), [0; 20]);
-    assert_eq!(answers(&labelled(&rows, 1.0, 0, 1.0))[..4], [0, 1, 0, 1]);
-    for (power, want) in [(1.0, 1.6 / (1.6 + 0.8)), (0.5, 0.8 / (0.8 + 0.6 / 0.75f32.sqrt()))] {
-        let Candidate { answer, own, share, corrected, .. } = labelled(&rows, power, 0, 1.0)[1].candidates[0];
-        assert_eq!((answer, own, share), (1, 0.4, 0.25));
-        assert!((corrected - want).abs() < 1e-3, "{corrected} against {want}");
-    }
-}
-
 /// Scores for 300 rows, where row `i` has the true answer `i % occurring`.
 /// `bias` is added to the logit of each listed answer.
 fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
@@ -61,33 +44,29 @@ fn scored(occurring: usize, bias: &[f32], signal: f32) -> Vec<Row> {
     (0..300).map(of).collect()
 }
 
-/// Counts the correct rows without the prior, under rules 1 and under rules 2; also returns whether rules 2 turned the
-/// prior off.
-fn right(rows: &[Row], occurring: usize) -> ([usize; 3], bool) {
-    let under = |prior, rules| pseudo_labels(rows, &PoolSection { prior, rules, ..PoolSection::default() }, 2);
-    let all = [under(0.0, 2), under(1.0, 1), under(1.0, 2)].map(|labels| Vec::from_iter(labels.into_iter().flatten()));
+/// The right labels without the prior and with it, and whether the prior turned itself off.
+fn right(rows: &[Row], occurring: usize) -> ([usize; 2], bool) {
+    let all = [0.0, 1.0].map(|prior| labelled(rows, prior, 0, 1.0));
     let right =
         |labels: &Vec<PseudoLabel>| answers(labels).iter().enumerate().filter(|&(i, &a)| a == i % occurring).count();
-    assert!(all[..2].iter().flatten().all(|label| !label.uncorrected));
-    (all.each_ref().map(right), all[2][0].uncorrected)
+    (all.each_ref().map(right), all[1][0].uncorrected)
 }
 
 #[test]
 fn the_prior_takes_a_bias_out() {
-    let ([none, _, second], off) = right(&scored(4, &[2.5, 0.0, 0.0, 0.0], 3.0), 4);
-    assert!(none < 240, "{none} and {second} of 300");
-    assert!(second > 285, "{none} and {second} of 300");
-    assert!(!off, "{none} and {second} of 300");
+    let ([none, with_prior], off) = right(&scored(4, &[2.5, 0.0, 0.0, 0.0], 3.0), 4);
+    assert!(none < 240, "{none} and {with_prior} of 300");
+    assert!(with_prior > 285, "{none} and {with_prior} of 300");
+    assert!(!off, "{none} and {with_prior} of 300");
 }
 
 #[test]
 fn the_prior_teaches_no_listed_answer_that_does_not_occur() {
     // A third of the list; one of two questions that share a list; a pool without a single defect.
     for (occurring, listed) in [(3, 9), (2, 12), (1, 2)] {
-        let ([none, first, second], off) = right(&scored(occurring, &vec![0.0; listed], 2.0), occurring);
-        assert!(first + 30 < none, "{occurring} of {listed}: {none}, {first}, {second}");
-        assert!(second == none, "{occurring} of {listed}: {none}, {first}, {second}");
-        assert!(off, "{occurring} of {listed}: {none}, {first}, {second}");
+        let ([none, with_prior], off) = right(&scored(occurring, &vec![0.0; listed], 2.0), occurring);
+        assert!(with_prior == none, "{occurring} of {listed}: {none}, {with_prior}");
+        assert!(off, "{occurring} of {listed}: {none}, {with_prior}");
     }
 }
 
@@ -125,7 +104,7 @@ fn similar_images_outvote_a_wrong_answer() {
 
 #[test]
 fn steps_turn_themselves_off_where_nothing_recurs() {
-    let rule = PoolSection { prior: 1.0, neighbours: 3, keep: 0.5, rules: 2 };
+    let rule = PoolSection { prior: 1.0, neighbours: 3, keep: 0.5 };
     let mut rows = clusters();
     rows.extend((0..19).map(|_| Row { question: 1, ..row(&[(0, 1.0)], &[24.0, 0.0]) }));
     rows.extend((0..20).map(|i| Row { question: 2, ..row(&[(i.min(5), 1.0)], &[]) }));
@@ -185,11 +164,6 @@ fn features_are_finite_and_survive_the_ledger() {
     assert_eq!([&[][..], &[f32::NAN], &[1.0, f32::INFINITY], &[f32::MAX]].map(Features::new), [None, None, None, None]);
 }
 
-fn guarded(rows: &[Row], prior: f32, neighbours: u32) -> Vec<PseudoLabel> {
-    let rule = PoolSection { prior, neighbours, ..PoolSection::default() };
-    pseudo_labels(rows, &rule, 2).into_iter().map(Result::unwrap).collect()
-}
-
 /// Two clusters of 30 images, each with its own answer.
 fn large_clusters() -> Vec<Row> {
     let of = |i: usize| row(&[(i / 30, 0.95)], &[if i < 30 { 8.0 } else { -8.0 }, (i % 30) as f32 / 8.0]);
@@ -197,39 +171,37 @@ fn large_clusters() -> Vec<Row> {
 }
 
 #[test]
-fn guarded_neighbours_fix_an_unsure_row_and_only_cast_doubt_on_a_sure_one() {
+fn neighbours_fix_an_unsure_row_and_only_cast_doubt_on_a_sure_one() {
     let mut rows = large_clusters();
     rows[5].answers = vec![(1, 0.6), (0, 0.4)];
     rows[20].answers = vec![(1, 0.8), (0, 0.2)];
-    let labels = guarded(&rows, 0.0, 5);
+    let labels = labelled(&rows, 0.0, 5, 1.0);
     assert_eq!([5, 20].map(|i| answers(&labels)[i]), [0, 1]);
     let lead = labels[20].candidates[0].confidence - labels[20].candidates[1].confidence;
     assert!((lead - 0.3).abs() < 1e-6, "half of 0.6 is left, not {lead}");
-    assert_eq!(answers(&labelled(&rows, 0.0, 5, 1.0))[20], 0, "stored runs keep their rules");
 }
 
 #[test]
-fn guarded_neighbours_spare_rare_answers_and_those_that_the_features_do_not_show() {
+fn neighbours_spare_rare_answers_and_those_that_the_features_do_not_show() {
     for rare in [&[10][..], &[10, 11], &[3, 11, 19, 27, 35, 43, 51]] {
         let mut rows = large_clusters();
         for &i in rare {
             rows[i].answers = vec![(2, 0.6), (i / 30, 0.4)];
         }
         let count_rare = |labels: Vec<PseudoLabel>| answers(&labels).into_iter().filter(|&a| a == 2).count();
-        assert_eq!(count_rare(guarded(&rows, 0.0, 5)), rare.len());
-        assert_eq!(count_rare(labelled(&rows, 0.0, 5, 1.0)), 0);
+        assert_eq!(count_rare(labelled(&rows, 0.0, 5, 1.0)), rare.len());
     }
 }
 
 #[test]
-fn the_guarded_prior_applies_only_if_similar_images_bear_it_out() {
+fn the_prior_applies_only_if_similar_images_bear_it_out() {
     let with_features = |cluster: fn(usize, &Row) -> usize| {
         let mut rows = scored(4, &[2.5, 0.0, 0.0, 0.0], 3.0);
         for (i, mut features) in random(300, 4).into_iter().enumerate() {
             features[cluster(i, &rows[i])] += 2000.0;
             rows[i].features = Features::new(&features);
         }
-        guarded(&rows, 1.0, 0)
+        labelled(&rows, 1.0, 0, 1.0)
     };
     let by_truth = answers(&with_features(|i, _| i % 4));
     assert!((0..300).filter(|&i| by_truth[i] == i % 4).count() > 285);

@@ -48,19 +48,9 @@ impl Spelling {
     /// Infers the spelling from free responses, each with its question's choice names.
     /// Text before the answer is kept if most responses share it, and it fits every choice.
     pub fn infer(responses: &[(&str, Vec<String>)]) -> Self {
-        Self::infer_with(responses, frame::fits_every_choice)
-    }
-
-    /// As [`Self::infer`], but keeps any shared text, as `data.rules` 1 and 2 do.
-    pub fn infer_any_frame(responses: &[(&str, Vec<String>)]) -> Self {
-        Self::infer_with(responses, |_, _| true)
-    }
-
-    /// The frame is the text that most responses have before their answer. It is kept if `accepts_frame` agrees.
-    fn infer_with(responses: &[(&str, Vec<String>)], accepts_frame: fn(&str, &[Parts]) -> bool) -> Self {
         let mut split: Vec<Parts> = responses.iter().map(|(text, names)| parts(text, names)).collect();
         let before = match find_frame(&split) {
-            Some(frame) if accepts_frame(frame, &split) => frame,
+            Some(frame) if frame::fits_every_choice(frame, &split) => frame,
             _ => {
                 // The name will open the response, so it takes the case of the response's first word.
                 for (response, (text, _)) in split.iter_mut().zip(responses) {
@@ -285,8 +275,6 @@ mod tests {
         assert_eq!(spelled(&[" Ripe plum.", " Ripe plum."], "plum,fig", "fig"), " Fig.");
         assert_eq!(spelled(&[" Looks like a plum.", " Looks like a fig."], "plum,fig", "fig"), " Looks like a fig.");
         assert_eq!(spelled(&["The answer is plum", "The answer is plum"], "plum,fig", "fig"), "The answer is fig");
-        let stored = Spelling::infer_any_frame(&[(" No rust.", vec!["clean".into(), "rust".into()])]);
-        assert_eq!(stored.spell("clean"), " No clean.");
     }
 
     #[test]

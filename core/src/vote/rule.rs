@@ -1,7 +1,6 @@
 //! The settings of the vote.
 
-use crate::answer::{ExtractRule, Grader, Notation, RULES, closes_thought, extract_by};
-use crate::rules::VoteRules;
+use crate::answer::{ExtractRule, Grader, Notation, closes_thought, extract};
 use serde::{Deserialize, Serialize};
 
 /// What a response that hit the length limit counts for in training.
@@ -53,9 +52,6 @@ pub struct VoteRule {
     pub margin_lead: f32,
     /// How answers are compared. Try it with `quorum grade`.
     pub notation: Notation,
-    /// Version of the rules by which answers are extracted and compared, 1 or 2.
-    /// A run keeps the version that it began with.
-    pub rules: u32,
     /// Responses begin inside a thought, and have no answer until `</think>`.
     /// A run takes this from the model's chat template; set it for `grade` and `vote`.
     pub open_thought: bool,
@@ -67,19 +63,14 @@ pub struct VoteRule {
 }
 
 impl VoteRule {
-    /// What this version of the rules does.
-    pub fn behaviours(&self) -> VoteRules {
-        VoteRules::new(self.rules)
-    }
-
     /// The final answer of a response.
     pub fn answer(&self, text: &str) -> Option<String> {
-        extract_by(text, &self.extract, self.rules).filter(|_| !self.open_thought || closes_thought(text))
+        extract(text, &self.extract).filter(|_| !self.open_thought || closes_thought(text))
     }
 
     /// Compares the answers to a question without choices.
     pub fn grader(&self) -> Grader {
-        Grader::new(self.notation, self.rules)
+        self.notation.into()
     }
 
     /// Whether a user program (`extract_command`) extracts the answers.
@@ -101,7 +92,6 @@ impl Default for VoteRule {
             margin_share: 0.375,
             margin_lead: 0.125,
             notation: Notation::default(),
-            rules: RULES,
             open_thought: false,
             extract_command: String::new(),
             extract: ExtractRule::default(),

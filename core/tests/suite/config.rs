@@ -130,19 +130,7 @@ fn the_digest_sees_the_size_of_a_fast_group_only() {
 }
 
 #[test]
-fn older_runs_keep_their_digest() {
-    let first = from_toml(include_str!("testdata/first-defaults.toml"), "a run of the first defaults").unwrap();
-    assert_eq!(digest(&first), "2fdead8d6b41a2a075817ee05dd6c7ac75bf080b576d018dddd986ea7e885b45");
-}
-
-/// If a default changes, pin its old value in assets/recipes/digits-grpo.toml.
-/// Add new keys to younger.rs, and pin them if their default changes behaviour.
-#[test]
-fn the_bundled_runs_keep_their_digests() {
-    // A resumed run takes the versions of the rules from its ledger.
-    let bundled = set(&["preset=digits-grpo", "data.rules=1", "vote.rules=1"]).unwrap();
-    assert_eq!(digest(&bundled), "64703e13bdaf73f1438d7064cb1e9c4e901766347fb826e318fac56687704326");
-    assert_eq!((bundled.run.steps, bundled.run.epochs), (140, 0.0));
+fn the_bundled_run_is_the_default() {
     assert_eq!(set(&["preset=digits"]).unwrap(), set(&[]).unwrap());
 }
 
@@ -235,7 +223,6 @@ fn a_projector_adapter_needs_our_engine_only_if_the_trained_model_answers() {
     assert!(!is_refused(|_| ()));
     assert!(is_refused(|config| config.objective.kind = ObjectiveKind::Grpo));
     assert!(is_refused(|config| config.data.test = "test.jsonl".into()));
-    assert!(is_refused(|config| config.rollout.anchor_share = 0.1));
     assert!(is_refused(|config| {
         config.teacher.samples = 4;
         config.teacher.every = 10;
@@ -244,22 +231,4 @@ fn a_projector_adapter_needs_our_engine_only_if_the_trained_model_answers() {
         config.teacher.samples = 4;
         config.teacher.every = 0;
     }));
-}
-
-#[test]
-fn a_resumed_run_keeps_the_rules_that_it_began_with() {
-    let stored = set(&["data.rules=3", "vote.rules=1", "pool.rules=2", "sentinel.drift=false"]).unwrap();
-    let mut resumed = set(&[]).unwrap();
-    keep_stored_versions(&mut resumed, &stored);
-    assert_eq!((resumed.data.rules, resumed.vote.rules, resumed.pool.rules), (3, 1, 2));
-    assert!(!resumed.sentinel.drift);
-}
-
-#[test]
-fn data_rules_are_upgraded_only_as_far_as_tokens_and_digest_stay_the_same() {
-    for (stored, upgraded) in [(1, 1), (2, 5), (5, 5), (6, 7), (8, 8)] {
-        let mut config = set(&[&format!("data.rules={stored}")]).unwrap();
-        config.data.upgrade_rules();
-        assert_eq!(config.data.rules, upgraded, "from {stored}");
-    }
 }

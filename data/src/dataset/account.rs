@@ -1,6 +1,5 @@
 //! What became of every file in a data folder: it was read, or left out for a named reason.
 
-use super::kinds::NEWER_RULES;
 use super::name::quoted;
 use quorum_core::text::count;
 use std::collections::{BTreeMap, HashSet};
@@ -26,8 +25,6 @@ pub enum LeftOut {
     /// A link to a folder that is counted under another name, or not entered. It counts as one file.
     FolderLink,
     Other,
-    /// A PDF, TIFF or HEIC file, under rules that do not read them.
-    Document,
 }
 
 impl LeftOut {
@@ -46,14 +43,12 @@ impl LeftOut {
             Self::Hidden => ("hidden file", ""),
             Self::FolderLink => ("further link", " to a folder"),
             Self::Other => ("other file", ""),
-            Self::Document => ("document", ""),
         }
     }
 
     fn remedy(self) -> Option<&'static str> {
         match self {
             Self::UnsupportedImage => Some("use .png or .jpg"),
-            Self::Document => Some(NEWER_RULES),
             _ => None,
         }
     }

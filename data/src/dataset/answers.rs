@@ -17,8 +17,7 @@ use super::chat::{answered, is_turn};
 use super::name::folded;
 use super::notes::Note;
 use crate::fault::Fault;
-use crate::template::Shown;
-use quorum_core::answer::{ExtractRule, extract_by};
+use quorum_core::answer::{ExtractRule, extract};
 use quorum_core::config::AnswerForm;
 
 /// A row's accepted answers, before those of a multiple-choice row become letters.
@@ -31,14 +30,13 @@ pub(super) struct Labels {
 
 /// The items of a list, in order and with repeats, or else the cell's one answer.
 pub(super) fn accepted(column: &str, cell: &Cell, options: &OpenOptions) -> Result<Vec<String>, Fault> {
-    let rules = options.rules();
-    let plain = rules.labels.then(|| simplified(column, cell, options.answer_lists)).flatten();
+    let plain = simplified(column, cell, options.answer_lists);
     match plain.as_ref().unwrap_or(cell) {
         Cell::List(list) if list.len() > 1 && list.iter().all(Cell::is_scalar) => match options.answer_lists {
             true => list.iter().filter_map(|item| item.text(column).transpose()).collect(),
             false => Err(wrong(column, "holds a list; set data.answer_lists = true to accept any of its items")),
         },
-        one => Ok(answered(column, one, rules)?.into_iter().collect()),
+        one => Ok(answered(column, one)?.into_iter().collect()),
     }
 }
 
@@ -86,9 +84,8 @@ fn written(cell: &Cell) -> String {
 
 /// The answer in a label, by `form` or by markup that leaves no doubt.
 pub(super) fn unwrapped(label: &str, form: AnswerForm, notes: &mut Vec<Note>) -> String {
-    let take = |label: &str, form| formed(label, form, std::iter::empty());
     let (found, name) = match form {
-        AnswerForm::Tagged | AnswerForm::Boxed | AnswerForm::AfterHashes => return take(label, form),
+        AnswerForm::Tagged | AnswerForm::Boxed | AnswerForm::AfterHashes => return formed(label, form),
         _ if label.contains("<answer>") && label.contains("</answer>") => (AnswerForm::Tagged, "tagged"),
         _ if label.matches("\\boxed{").count() == 1 => (AnswerForm::Boxed, "boxed"),
         _ if label.trim_end().lines().last().is_some_and(|line| line.contains("#### ")) => {
@@ -97,7 +94,7 @@ pub(super) fn unwrapped(label: &str, form: AnswerForm, notes: &mut Vec<Note>) ->
         _ => return label.trim().to_owned(),
     };
     notes.push(Note::Unwrapped(name));
-    take(label, found)
+    formed(label, found)
 }
 
 /// `12,5` and `1.234,5 kg` with a decimal point, if the file is one that has decimal commas.
@@ -119,17 +116,16 @@ pub(super) fn with_decimal_point(label: &str, decimal_comma: bool, notes: &mut V
 }
 
 /// The answer in a cell; the cell itself if it has none of that form.
-pub(super) fn formed<'a>(cell: &str, form: AnswerForm, mut shown: impl Iterator<Item = &'a Shown>) -> String {
+fn formed(cell: &str, form: AnswerForm) -> String {
     let tagged = || {
         let (_, from) = cell.rsplit_once("<answer>")?;
         Some(from.split("</answer>").next().unwrap_or(from).to_string())
     };
     let found = match form {
-        AnswerForm::AsWritten | AnswerForm::Index | AnswerForm::IndexFromOne => None,
+        AnswerForm::AsWritten | AnswerForm::Letter | AnswerForm::Index | AnswerForm::IndexFromOne => None,
         AnswerForm::Tagged => tagged(),
-        AnswerForm::Boxed => extract_by(cell, &ExtractRule::default(), 1),
+        AnswerForm::Boxed => extract(cell, &ExtractRule::default()),
         AnswerForm::AfterHashes => cell.rsplit_once("####").map(|(_, after)| after.to_string()),
-        AnswerForm::Letter => shown.find_map(|s| s.letter_of(cell)),
     };
     found.map_or_else(|| cell.to_string(), |f| f.trim().to_string())
 }
@@ -140,18 +136,15 @@ mod tests {
 
     #[test]
     fn answers_are_taken_out_of_their_cells() {
-        let choices = Shown::List(vec!["5°".into(), "7°".into()]);
         let cases = [
             (AnswerForm::AsWritten, " 7 ", " 7 "),
             (AnswerForm::Tagged, "<think>5</think><answer> 145° </answer>", "145°"),
             (AnswerForm::Tagged, "145°", "145°"),
             (AnswerForm::Boxed, "so \\boxed{\\frac{1}{2}}.", "\\frac{1}{2}"),
             (AnswerForm::AfterHashes, "3 + 4\n#### 7", "7"),
-            (AnswerForm::Letter, "7°", "B"),
-            (AnswerForm::Letter, "9", "9"),
         ];
         for (form, cell, expected) in cases {
-            assert_eq!(formed(cell, form, std::iter::once(&choices)), expected, "{form:?} {cell}");
+            assert_eq!(formed(cell, form), expected, "{form:?} {cell}");
         }
     }
 }

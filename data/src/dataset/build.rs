@@ -17,7 +17,6 @@ use crate::prompt::{IMAGE_PLACEHOLDER, number_images, place_images};
 use crate::record::{ImageBytes, Record, without_images};
 use crate::template::{QUESTION, Shown};
 use quorum_core::answer::Label;
-use quorum_core::rules::DataRules;
 use std::path::Path;
 
 /// A `solution` longer than this many words is a worked solution, not a label.
@@ -40,7 +39,6 @@ pub(super) struct Builder<'a> {
     pub borrowed: Option<&'a Vec<ImageBytes>>,
     pub chosen: &'a Chosen,
     pub loader: &'a Loader<'a>,
-    pub rules: DataRules,
     pub decimal_comma: bool,
 }
 
@@ -81,17 +79,16 @@ impl Builder<'_> {
         let shown = self.shown(chat.question)?;
         let mut question =
             chosen.template.render(|name| shown.iter().find(|(n, _)| *n == name).map(|(_, s)| s.clone()));
-        let choices = if self.rules.prompts { self.complete(&mut question, &mut notes) } else { Vec::new() };
+        let choices = self.complete(&mut question, &mut notes);
         if question.trim().is_empty() && cells.is_empty() {
             return Err(Fault::new(Fault::MISSING_FIELD, "neither question nor image"));
         }
         let (question, order) = number_images(&question, (0..cells.len()).collect());
         let question = place_images(&question, order.len(), options.placement)?;
-        let labels = self.labels(&shown, !choices.is_empty(), &mut notes)?;
+        let labels = self.labels(!choices.is_empty(), &mut notes)?;
         let response = self.text(chosen.response.as_ref());
         // A `solution` that is the label need not be text.
-        let response =
-            if self.rules.labels && chosen.response == chosen.answer { response.ok().flatten() } else { response? };
+        let response = if chosen.response == chosen.answer { response.ok().flatten() } else { response? };
         let response = response.or(chat.response).filter(|r| !r.trim().is_empty());
         let system =
             Some(chat.system).filter(|s| !s.trim().is_empty()).or_else(|| self.prose(chosen.implied.system.as_ref()?));
@@ -115,14 +112,14 @@ impl Builder<'_> {
     }
 
     fn conversation(&self) -> Result<Conversation, Fault> {
-        let read = |column: &String| Conversation::from_cell(column, self.row.column(column), self.rules);
+        let read = |column: &String| Conversation::from_cell(column, self.row.column(column));
         self.chosen.question.as_ref().map_or_else(|| Ok(Conversation::default()), read)
     }
 
     /// A note if the ignored column `prompt` has more than the question that is used.
     fn check_shadowed(&self, used: &Conversation) -> Option<Note> {
         let column = self.chosen.shadowed.as_ref().filter(|column| !self.row.column(column).is_missing())?;
-        let is_same = Conversation::from_cell(column, self.row.column(column), self.rules).is_ok_and(|ignored| {
+        let is_same = Conversation::from_cell(column, self.row.column(column)).is_ok_and(|ignored| {
             let has_same_question = without_images(&ignored.question) == without_images(&used.question);
             has_same_question && ignored.system == used.system && ignored.prefill.is_none()
         });
@@ -130,7 +127,7 @@ impl Builder<'_> {
     }
 
     fn text(&self, column: Option<&String>) -> Result<Option<String>, Fault> {
-        column.map_or(Ok(None), |column| answered(column, self.row.column(column), self.rules))
+        column.map_or(Ok(None), |column| answered(column, self.row.column(column)))
     }
 
     /// The text or paragraphs of an optional column.
@@ -151,7 +148,7 @@ impl Builder<'_> {
                     let parsed = cell.parsed();
                     parsed.shown(column).unwrap_or_else(|_| Some(Shown::List(choices::read_from_cell(&parsed))))
                 }
-                false if self.rules.prompts && cell.is_non_finite() => None,
+                false if cell.is_non_finite() => None,
                 false => cell.shown(column)?,
             };
             shown.extend(value.filter(|value| !value.is_bare_letters()).map(|value| (spec.as_str(), value)));
@@ -163,7 +160,7 @@ impl Builder<'_> {
     fn complete(&self, question: &mut String, notes: &mut Vec<Note>) -> Vec<String> {
         let implied = &self.chosen.implied;
         if let Some(column) = &self.chosen.replaced {
-            let own = Conversation::from_cell(column, self.row.column(column), self.rules);
+            let own = Conversation::from_cell(column, self.row.column(column));
             let note = if self.chosen.answer.is_some() { Note::Replaced } else { Note::ReplacedUnlabelled };
             if own.is_ok_and(|own| without_images(&own.question) != without_images(question)) {
                 notes.push(note(quoted(column)));
@@ -183,7 +180,7 @@ impl Builder<'_> {
         choices::read_from_row(self.row, implied, question, notes)
     }
 
-    fn labels(&self, shown: &[(&str, Shown)], has_options: bool, notes: &mut Vec<Note>) -> Result<Labels, Fault> {
+    fn labels(&self, has_options: bool, notes: &mut Vec<Note>) -> Result<Labels, Fault> {
         let Some(column) = &self.chosen.answer else { return Ok(Labels::default()) };
         let cell = self.row.column(column);
         let options = self.loader.options;
@@ -192,14 +189,8 @@ impl Builder<'_> {
         let mut texts = if implied.label { accepted.unwrap_or_default() } else { accepted? };
         texts.retain(|text| !text.trim().is_empty());
         for text in &mut texts {
-            *text = match self.rules.labels {
-                true => answers::unwrapped(text, options.answer_form, notes),
-                false => answers::formed(text, options.answer_form, shown.iter().map(|(_, value)| value)),
-            };
-            if self.rules.labels
-                && !has_options
-                && let Some(number) = answers::with_decimal_point(text, self.decimal_comma, notes)
-            {
+            *text = answers::unwrapped(text, options.answer_form, notes);
+            if !has_options && let Some(number) = answers::with_decimal_point(text, self.decimal_comma, notes) {
                 *text = number;
             }
         }
@@ -218,7 +209,7 @@ impl Builder<'_> {
     fn images_in(&self, columns: &[String]) -> Result<Option<Vec<ImageCell>>, Fault> {
         let mut found = None;
         for column in columns {
-            if let Some(cells) = picture::images(column, self.row.column(column), self.rules)? {
+            if let Some(cells) = picture::images(column, self.row.column(column))? {
                 found.get_or_insert_with(Vec::new).extend(cells);
             }
         }
@@ -228,8 +219,7 @@ impl Builder<'_> {
     /// The question's images: those of its tags, else of the image columns, else of its turns.
     fn images(&self, conversation: &mut Conversation, notes: &mut Vec<Note>) -> Result<Vec<ImageCell>, Fault> {
         let chosen = self.chosen;
-        let inline =
-            |cells| picture::images(chosen.question.as_deref().unwrap_or_default(), &Cell::List(cells), self.rules);
+        let inline = |cells| picture::images(chosen.question.as_deref().unwrap_or_default(), &Cell::List(cells));
         let mut found = match self.borrowed {
             Some(images) => Some(images.iter().cloned().map(ImageCell::Loaded).collect()),
             None => self.images_in(&chosen.images)?,
@@ -240,29 +230,27 @@ impl Builder<'_> {
                 false => inline(std::mem::take(&mut conversation.images))?,
             };
         }
-        if self.rules.prompts {
-            if found.is_some() {
-                conversation.question = markup::image_tokens(&conversation.question);
-            }
-            let is_image = |name: &str| name.starts_with("data:image") || self.loader.locate(name).is_some();
-            let (text, tagged) = markup::image_tags(&conversation.question, is_image);
-            if !tagged.is_empty() && self.loader.options.columns.image != "none" {
-                conversation.question = text;
-                found = found
-                    .filter(|cells| cells.len() == tagged.len())
-                    .map_or_else(|| inline(tagged), |cells| Ok(Some(cells)))?;
-            }
-            self.check_media(&conversation.question, found.as_deref().unwrap_or_default())?;
-            if let Some(cells) = found.as_mut().filter(|_| conversation.later_images > 0) {
-                let own = conversation.question.matches(IMAGE_PLACEHOLDER).count();
-                cells.truncate(own.max(cells.len().saturating_sub(conversation.later_images)));
-            }
+        if found.is_some() {
+            conversation.question = markup::image_tokens(&conversation.question);
+        }
+        let is_image = |name: &str| name.starts_with("data:image") || self.loader.locate(name).is_some();
+        let (text, tagged) = markup::image_tags(&conversation.question, is_image);
+        if !tagged.is_empty() && self.loader.options.columns.image != "none" {
+            conversation.question = text;
+            found = found
+                .filter(|cells| cells.len() == tagged.len())
+                .map_or_else(|| inline(tagged), |cells| Ok(Some(cells)))?;
+        }
+        self.check_media(&conversation.question, found.as_deref().unwrap_or_default())?;
+        if let Some(cells) = found.as_mut().filter(|_| conversation.later_images > 0) {
+            let own = conversation.question.matches(IMAGE_PLACEHOLDER).count();
+            cells.truncate(own.max(cells.len().saturating_sub(conversation.later_images)));
         }
         if chosen.needs_images(self.loader.options) {
             found = found.filter(|cells| !cells.is_empty());
         }
         if let (None, Some(column)) = (&found, chosen.images.first()) {
-            if !self.rules.prompts || chosen.template.is_fixed() || conversation.question.contains("<image") {
+            if chosen.template.is_fixed() || conversation.question.contains("<image") {
                 return Err(Fault::new(Fault::MISSING_FIELD, format!("no image in column `{column}`")));
             }
             notes.push(Note::TextOnly);

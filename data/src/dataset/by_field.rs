@@ -12,8 +12,7 @@ const PLACEHOLDER: &str = "Read these fields from the image.";
 impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.
     pub(super) fn open_cells(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
-        let source =
-            SchemaSource { text: options.schema.clone(), rules: options.rules, locale: options.locale.clone() };
+        let source = SchemaSource { text: options.schema.clone(), locale: options.locale.clone() };
         let schema = Schema::load(&source).map_err(|reason| DataError::Schema { reason })?;
         let mut plain = OpenOptions { template: PLACEHOLDER.to_owned(), schema: String::new(), ..options.clone() };
         plain.columns.answer = "none".to_owned();

@@ -5,7 +5,6 @@ use super::name::{Step, head, quoted, steps};
 use crate::fault::Fault;
 use crate::template::Shown;
 use bytes::Bytes;
-use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -126,15 +125,6 @@ impl Cell {
     /// The list or object that was written out as this text, or else the cell itself.
     pub fn parsed(&self) -> Cow<'_, Cell> {
         self.as_str().and_then(literal::parse).map_or(Cow::Borrowed(self), Cow::Owned)
-    }
-
-    /// As [`Cell::parsed`]. Version 1 of the rules parses only JSON that begins with `start`.
-    pub fn parsed_by(&self, rules: DataRules, start: &str) -> Cow<'_, Cell> {
-        if rules.prompts {
-            return self.parsed();
-        }
-        let json = self.as_str().filter(|text| text.trim_start().starts_with(start)).and_then(literal::json);
-        json.map_or(Cow::Borrowed(self), Cow::Owned)
     }
 
     /// Its text; `None` if null.

@@ -13,7 +13,6 @@ use super::name::{folded, quoted};
 use super::prefill::is_unfinished;
 use crate::fault::Fault;
 use crate::prompt::IMAGE_PLACEHOLDER;
-use quorum_core::rules::DataRules;
 
 const ROLE: [&str; 2] = ["role", "from"];
 const CONTENT: [&str; 3] = ["content", "value", "text"];
@@ -56,14 +55,11 @@ pub(super) fn turn(role: &str, content: Cell) -> Cell {
 }
 
 /// The turns of a cell that is a conversation.
-fn turns(cell: &Cell, rules: DataRules) -> Option<Vec<Cell>> {
+fn turns(cell: &Cell) -> Option<Vec<Cell>> {
     let items = cell.items();
     let all = |is: fn(&Cell) -> bool| !items.is_empty() && items.iter().all(is);
     if all(is_turn) {
         return Some(items.to_vec());
-    }
-    if !rules.prompts {
-        return None;
     }
     // `datasets` stores a Sequence of structs as a struct of lists.
     if let (Some(Cell::List(roles)), Some(Cell::List(contents))) = (cell.any(&ROLE), cell.any(&CONTENT)) {
@@ -79,8 +75,8 @@ fn turns(cell: &Cell, rules: DataRules) -> Option<Vec<Cell>> {
             Some(items.iter().flat_map(pair).flatten().collect())
         }
         _ if all(is_part) => Some(vec![turn("user", cell.clone())]),
-        [only] => turns(only, rules),
-        _ => turns(cell.any(&["messages", "conversations"])?, rules),
+        [only] => turns(only),
+        _ => turns(cell.any(&["messages", "conversations"])?),
     }
 }
 
@@ -91,32 +87,30 @@ fn resembles_turns(text: &str) -> bool {
 }
 
 /// The text of a cell, or the assistant's turn if it is a conversation.
-pub(super) fn answered(column: &str, cell: &Cell, rules: DataRules) -> Result<Option<String>, Fault> {
-    let Some(mut turns) = turns(&cell.parsed_by(rules, "[{"), rules) else { return cell.text(column) };
-    if rules.prompts {
-        // A completion may consist of the assistant's turn alone.
-        turns.insert(0, turn("user", Cell::Null));
-    }
-    Conversation::read(column, &turns, rules).map(|conversation| conversation.response)
+pub(super) fn answered(column: &str, cell: &Cell) -> Result<Option<String>, Fault> {
+    let Some(mut turns) = turns(&cell.parsed()) else { return cell.text(column) };
+    // A completion may consist of the assistant's turn alone.
+    turns.insert(0, turn("user", Cell::Null));
+    Conversation::read(column, &turns).map(|conversation| conversation.response)
 }
 
 impl Conversation {
     /// The conversation in a question's cell. Plain text is one turn of the user.
-    pub fn from_cell(column: &str, cell: &Cell, rules: DataRules) -> Result<Self, Fault> {
-        let mut this = match turns(&cell.parsed_by(rules, "[{"), rules) {
-            Some(turns) => Self::read(column, &turns, rules)?,
+    pub fn from_cell(column: &str, cell: &Cell) -> Result<Self, Fault> {
+        let mut this = match turns(&cell.parsed()) {
+            Some(turns) => Self::read(column, &turns)?,
             // As a question it would show the assistant's answer to the model.
-            None if rules.prompts && cell.as_str().is_some_and(resembles_turns) => {
+            None if cell.as_str().is_some_and(resembles_turns) => {
                 return Err(wrong(column, "holds a conversation that cannot be parsed; is it cut off?"));
             }
             None => Self { question: cell.text(column)?.unwrap_or_default(), ..Self::default() },
         };
         // TRL and verl continue the assistant's turn in a column of this name.
         let mut is_prompt = folded(column) == "prompt";
-        if let Some(turns) = markup::rendered(&this.question).filter(|_| rules.prompts) {
-            let mut inner = Self::read(column, &turns, rules)?;
+        if let Some(turns) = markup::rendered(&this.question) {
+            let mut inner = Self::read(column, &turns)?;
             let trimmed = this.question.trim_end();
-            if let Some(reply) = inner.response.as_mut().filter(|_| rules.foreign_prompts) {
+            if let Some(reply) = inner.response.as_mut() {
                 // A reply that no mark closes ends the text, and a continuation follows its white space.
                 is_prompt = trimmed.ends_with(reply.as_str());
                 reply.extend(this.question.strip_prefix(trimmed).filter(|_| is_prompt));
@@ -128,7 +122,7 @@ impl Conversation {
         if this.question.trim().is_empty() {
             return Err(Fault::new(Fault::MISSING_FIELD, format!("no question in column `{column}`")));
         }
-        if rules.foreign_prompts && this.more == 0 {
+        if this.more == 0 {
             this.prefill = this.response.take_if(|reply| is_unfinished(reply, is_prompt));
             this.has_stray_reply = is_prompt && this.response.as_ref().is_some_and(|reply| !reply.trim().is_empty());
         }
@@ -136,19 +130,19 @@ impl Conversation {
     }
 
     /// Fails on a role or part that we cannot show, no turn of the user, or a question that follows an answer.
-    fn read(column: &str, list: &[Cell], rules: DataRules) -> Result<Self, Fault> {
+    fn read(column: &str, list: &[Cell]) -> Result<Self, Fault> {
         let mut this = Self::default();
         let mut roles_seen: Vec<Role> = Vec::new();
         for turn in list {
             let role = role(column, turn)?;
             let content = turn.any(&CONTENT).unwrap_or(&Cell::Null);
             if role != Role::Assistant && this.response.is_none() {
-                let text = flat(column, content, &mut this.images, rules)?;
-                let is_system = role == Role::System && rules.prompts && !text.contains(IMAGE_PLACEHOLDER);
+                let text = flat(column, content, &mut this.images)?;
+                let is_system = role == Role::System && !text.contains(IMAGE_PLACEHOLDER);
                 append(if is_system { &mut this.system } else { &mut this.question }, &text);
-                this.images.extend(turn.any(&["images", "image"]).filter(|_| rules.prompts).cloned());
+                this.images.extend(turn.any(&["images", "image"]).cloned());
             } else {
-                let text = flat(column, content, &mut Vec::new(), rules);
+                let text = flat(column, content, &mut Vec::new());
                 this.later_images += text.as_ref().map_or(0, |text| text.matches(IMAGE_PLACEHOLDER).count());
                 this.more += usize::from(role == Role::User);
                 if this.response.is_none() {
@@ -183,7 +177,7 @@ fn append(to: &mut String, paragraph: &str) {
 }
 
 /// The text of a turn's content, `<image>` where a part is one.
-fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: DataRules) -> Result<String, Fault> {
+fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>) -> Result<String, Fault> {
     let parts = match content {
         Cell::Null => &[],
         Cell::List(parts) => parts.as_slice(),
@@ -191,21 +185,20 @@ fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>, rules: DataRules) 
     };
     let text = |part: &Cell| match part {
         Cell::Text(plain) => Ok(plain.clone()),
-        Cell::Number(number) if rules.prompts => Ok(number.clone()),
-        Cell::Map(_) => read_part(column, part, images, rules),
+        Cell::Number(number) => Ok(number.clone()),
+        Cell::Map(_) => read_part(column, part, images),
         _ => Err(wrong(column, "has a turn whose content is neither text nor a list of parts")),
     };
     parts.iter().map(text).collect()
 }
 
-fn read_part(column: &str, part: &Cell, images: &mut Vec<Cell>, rules: DataRules) -> Result<String, Fault> {
+fn read_part(column: &str, part: &Cell, images: &mut Vec<Cell>) -> Result<String, Fault> {
     let part_text = || part.any(&["text", "content", "value"]).and_then(Cell::as_str).map(str::to_string);
-    let implied =
-        || ["image", "image_url", "video", "audio"].into_iter().find(|key| rules.prompts && part.any(&[key]).is_some());
+    let implied = || ["image", "image_url", "video", "audio"].into_iter().find(|key| part.any(&[key]).is_some());
     match part.get("type").and_then(Cell::as_str).or_else(implied) {
         Some("image" | "image_url" | "input_image") => {
             let cell = part.any(&["image", "image_url", "url", "path", "bytes", "base64", "data"]);
-            let cell = cell.or_else(|| part.any(&["source", "value"]).filter(|_| rules.prompts));
+            let cell = cell.or_else(|| part.any(&["source", "value"]));
             images.extend(cell.map(|cell| cell.get("url").unwrap_or(cell).clone()));
             Ok(IMAGE_PLACEHOLDER.to_string())
         }
@@ -220,7 +213,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn read(value: Value) -> Result<Conversation, Fault> {
-        Conversation::from_cell("messages", &value.into(), DataRules::new(2))
+        Conversation::from_cell("messages", &value.into())
     }
 
     #[test]
@@ -258,7 +251,7 @@ mod tests {
             assert!(reason.contains(part) && reason.contains("`messages`"), "{reason}");
         }
         for other in [json!([]), json!(["a"]), json!([{"path": "a.png"}]), json!([{"role": "user"}])] {
-            assert!(turns(&other.clone().into(), DataRules::new(2)).is_none(), "{other}");
+            assert!(turns(&other.clone().into()).is_none(), "{other}");
         }
     }
 }

@@ -46,9 +46,8 @@ struct Missing {
 impl Chosen {
     pub fn for_file(path: &Path, options: &OpenOptions, available: &[Available]) -> Result<Self, DataError> {
         let mut missing: Vec<Missing> = Vec::new();
-        let loose = options.rules().columns;
         let mut all = |role, spec: &str| {
-            choose(role, spec, available, loose).unwrap_or_else(|one| {
+            choose(role, spec, available).unwrap_or_else(|one| {
                 missing.push(one);
                 None
             })
@@ -56,11 +55,7 @@ impl Chosen {
         let columns = &options.columns;
         let question = implied::question_spec(&columns.question, available);
         let template = Template::parse(&options.template, |name| available.iter().any(|a| a.has(name)));
-        let answer = if options.rules().reads_labels_as_data {
-            first_present(&columns.answer, available, loose)
-        } else {
-            &columns.answer
-        };
+        let answer = first_present(&columns.answer, available);
         let images = all("image", &columns.image).unwrap_or_default();
         let mut find = |role, spec: &str| all(role, spec).and_then(|names| names.into_iter().next());
         let mut chosen = Self {
@@ -87,15 +82,15 @@ impl Chosen {
             }
         }
         chosen.implied = Implied::infer(&chosen, options, available);
-        if loose && chosen.answer.is_none() && columns.answer == Columns::default().answer {
+        if chosen.answer.is_none() && columns.answer == Columns::default().answer {
             chosen.answer = implied::label_column(&chosen, available);
             chosen.implied.label = chosen.answer.is_some();
         }
-        if chosen.question.is_some() && question.contains('|') && options.rules().foreign_prompts {
-            chosen.shadowed = spelled("prompt", available, true).filter(|name| !chosen.reads(name));
+        if chosen.question.is_some() && question.contains('|') {
+            chosen.shadowed = spelled("prompt", available).filter(|name| !chosen.reads(name));
         }
-        if chosen.template.is_fixed() && (chosen.answer.is_some() || options.rules().foreign_prompts) {
-            chosen.replaced = choose("question", &question, available, loose).ok().flatten().and_then(|mut c| c.pop());
+        if chosen.template.is_fixed() {
+            chosen.replaced = choose("question", &question, available).ok().flatten().and_then(|mut c| c.pop());
         }
         Ok(chosen)
     }
@@ -112,7 +107,7 @@ impl Chosen {
 
     /// Whether all rows get the same question, which is then about their images.
     pub fn needs_images(&self, options: &OpenOptions) -> bool {
-        options.rules().rows && self.template.is_fixed() && options.columns.image.trim() != "none"
+        self.template.is_fixed() && options.columns.image.trim() != "none"
     }
 
     /// Refuses to read a file as text while such a column lies unused.
@@ -182,8 +177,8 @@ impl Chosen {
     }
 }
 
-/// The file's spelling of a column. `loose`: in any case, and with any separators.
-pub(super) fn spelled(name: &str, available: &[Available], loose: bool) -> Option<String> {
+/// The file's spelling of a column, in any case, and with any separators.
+pub(super) fn spelled(name: &str, available: &[Available]) -> Option<String> {
     if available.iter().any(|a| a.has(name)) {
         return Some(name.to_owned());
     }
@@ -191,37 +186,32 @@ pub(super) fn spelled(name: &str, available: &[Available], loose: bool) -> Optio
     // `filename` may name any file, unlike an image folder's `file_name`: its content decides.
     available
         .iter()
-        .find(|a| loose && folded(&a.name) == name && !a.name.eq_ignore_ascii_case("filename"))
+        .find(|a| folded(&a.name) == name && !a.name.eq_ignore_ascii_case("filename"))
         .map(|a| a.name.clone())
 }
 
 /// The first alternative of `spec` that is there, or else all of it. Otherwise `list[1].value|none` would pass for one
 /// path into a list.
-fn first_present<'a>(spec: &'a str, available: &[Available], loose: bool) -> &'a str {
+fn first_present<'a>(spec: &'a str, available: &[Available]) -> &'a str {
     let is_one_column = available.iter().any(|a| a.name == spec);
-    let is_present = |name: &&str| *name == "none" || spelled(name, available, loose).is_some();
+    let is_present = |name: &&str| *name == "none" || spelled(name, available).is_some();
     spec.split('|').map(str::trim).find(is_present).filter(|_| !is_one_column).unwrap_or(spec)
 }
 
 /// The columns of the first alternative of `spec` that is there.
-fn choose(
-    role: &'static str,
-    spec: &str,
-    available: &[Available],
-    loose: bool,
-) -> Result<Option<Vec<String>>, Missing> {
+fn choose(role: &'static str, spec: &str, available: &[Available]) -> Result<Option<Vec<String>>, Missing> {
     // The whole may be the name of one column.
-    if let Some(name) = spelled(spec, available, false) {
+    if let Some(name) = spelled(spec, available) {
         return Ok(Some(vec![name]));
     }
     for name in spec.split('|').map(str::trim) {
         if name == "none" {
             return Ok(None);
         }
-        if let Some(name) = spelled(name, available, loose) {
+        if let Some(name) = spelled(name, available) {
             return Ok(Some(vec![name]));
         }
-        let several = if role == "image" { several(name, available, loose) } else { Vec::new() };
+        let several = if role == "image" { several(name, available) } else { Vec::new() };
         if !several.is_empty() {
             return Ok(Some(several));
         }
@@ -234,11 +224,10 @@ fn choose(
 
 /// Columns `image_1`, `image_2`, … of the pattern `image_*`, by their numbers; or those of `left+right`, if all are
 /// there.
-fn several(pattern: &str, available: &[Available], loose: bool) -> Vec<String> {
-    let fold = |name: &str| if loose { folded(name) } else { name.to_owned() };
-    if let Some((before, after)) = fold(pattern).split_once('*') {
+fn several(pattern: &str, available: &[Available]) -> Vec<String> {
+    if let Some((before, after)) = folded(pattern).split_once('*') {
         let number = |a: &Available| {
-            let name = fold(&a.name);
+            let name = folded(&a.name);
             let digits = name.strip_prefix(before)?.strip_suffix(after)?;
             digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<u32>().ok())?.map(|n| (n, a.name.clone()))
         };
@@ -301,7 +290,7 @@ mod tests {
 
     fn chosen(columns: &[&str], spec: &str) -> Option<Vec<String>> {
         let available: Vec<Available> = columns.iter().map(|c| Available::named(c)).collect();
-        choose("image", spec, &available, true).ok().flatten()
+        choose("image", spec, &available).ok().flatten()
     }
 
     #[test]

@@ -14,7 +14,6 @@ use crate::fault::Fault;
 use crate::pages::{self, DocumentFormat, Inspection, PageFile, PageRequest, PageSelection, UnclearField, name_page};
 use crate::prompt::IMAGE_PLACEHOLDER;
 use crate::record::ImageBytes;
-use quorum_core::rules::DataRules;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
@@ -25,7 +24,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub(crate) struct RenderSettings {
     limits: Limits,
     max_pages: u32,
-    rules: DataRules,
 }
 
 /// What happens once a page is asked for.
@@ -77,15 +75,7 @@ pub(super) struct Document<'a> {
 
 impl RenderSettings {
     fn to_request<'a>(self, bytes: &'a [u8], hash: &'a str, selection: &'a PageSelection) -> PageRequest<'a> {
-        PageRequest {
-            bytes,
-            hash,
-            selection,
-            max_pages: self.max_pages,
-            max_pixels: self.limits.max_pixels,
-            is_strict: self.rules.checks_all_parts,
-            renders_more: self.rules.renders_more,
-        }
+        PageRequest { bytes, hash, selection, max_pages: self.max_pages, max_pixels: self.limits.max_pixels }
     }
 }
 
@@ -105,7 +95,7 @@ impl<'a> Document<'a> {
             None if is_photograph => PageSelection::default(),
             None => PageSelection::parse(&options.pages).map_err(refuse)?,
         };
-        let settings = RenderSettings { limits: options.limits, max_pages: options.max_pages, rules: options.rules() };
+        let settings = RenderSettings { limits: options.limits, max_pages: options.max_pages };
         let hash = file.hash();
         let request = settings.to_request(bytes, &hash, &selection);
 

@@ -88,12 +88,10 @@ impl FieldColumn<'_> {
     }
 
     fn read_cell(&self, question: &FieldQuestion, text: &str, value: &Value) -> Result<Option<String>, String> {
-        if self.field.reads_whole_values() {
-            match question.interpret(text, self.format) {
-                Reading::Unknown => return Ok(None),
-                Reading::Failed(why) => return Err(format!("column `{}`: `{}` {why}", self.field.name, quoted(text))),
-                _ => {}
-            }
+        match question.interpret(text, self.format) {
+            Reading::Unknown => return Ok(None),
+            Reading::Failed(why) => return Err(format!("column `{}`: `{}` {why}", self.field.name, quoted(text))),
+            _ => {}
         }
         match question.read(text, self.format) {
             Some(label) if self.field.allows(&label) => Ok(Some(label)),

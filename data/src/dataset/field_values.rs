@@ -2,7 +2,7 @@
 //! every such table which cells are values, which are empty and which have failed.
 
 use super::SheetRequest;
-use super::fields::{Values, parse_literal, read_typed_values, read_values};
+use super::fields::{Values, parse_literal, read_typed_values};
 use super::kinds::{Kind, kind_of};
 use super::label_studio::{self, ANNOTATION_ID};
 use super::line_errors::{find_line_error, is_cut_off};
@@ -45,42 +45,26 @@ pub struct FieldValues {
     pub(super) schema: Schema,
     /// Each field's column, then each field's confidences, and then [`LINE_COLUMNS`].
     pub(super) table: Values,
-    /// False if the table is read by older rules, which know no types and no failures.
-    is_whole: bool,
     /// What the user should know about how it was read.
     pub notes: Vec<String>,
 }
 
 impl FieldValues {
-    /// Reads a table of a model's answers or of test data, by the schema's rules.
+    /// Reads a table of a model's answers, a person's labels or test data.
     ///
     /// # Errors
     /// The file or one of its rows cannot be read.
     pub fn read(path: &Path, schema: &Schema) -> Result<Self, DataError> {
-        Self::read_by(path, schema, schema.reads_whole_values())
-    }
-
-    /// Reads a person's table, by the newest rules.
-    ///
-    /// # Errors
-    /// As for [`Self::read`].
-    pub fn read_whole(path: &Path, schema: &Schema) -> Result<Self, DataError> {
-        Self::read_by(path, schema, true)
-    }
-
-    fn read_by(path: &Path, schema: &Schema, is_whole: bool) -> Result<Self, DataError> {
         let fields = schema.fields.iter().map(|field| field.name.clone());
         let names = Vec::from_iter(fields.chain(schema.fields.iter().map(|field| field.confidence_column())));
         let names = Vec::from_iter(names.iter().map(String::as_str).chain(LINE_COLUMNS));
-        let table = if is_whole { read_documents(path, &names, schema)? } else { read_values(path, &names)? };
-        let mut values = Self { schema: schema.clone(), notes: table.notes.clone(), table, is_whole };
-        if is_whole {
-            label_studio::check_field_names(path, values.columns(), schema)?;
-            values.add_nested_fields(path)?;
-            values.add_lists(path)?;
-            for (at, field) in schema.fields.iter().enumerate() {
-                values.restore_types(at, field);
-            }
+        let table = read_documents(path, &names, schema)?;
+        let mut values = Self { schema: schema.clone(), notes: table.notes.clone(), table };
+        label_studio::check_field_names(path, values.columns(), schema)?;
+        values.add_nested_fields(path)?;
+        values.add_lists(path)?;
+        for (at, field) in schema.fields.iter().enumerate() {
+            values.restore_types(at, field);
         }
         Ok(values)
     }
@@ -98,7 +82,7 @@ impl FieldValues {
             let place = keys.iter().position(|key| *key == field.top_key());
             let Some(place) = place.filter(|&place| objects.found[place]) else { continue };
             for (row, objects) in self.table.rows.iter_mut().zip(&objects.rows).filter(|(row, _)| row[at].is_null()) {
-                let parsed = objects[place].as_str().and_then(|text| parse_literal(text, field.rules()));
+                let parsed = objects[place].as_str().and_then(parse_literal);
                 row[at] = field.find_below(parsed.as_ref().unwrap_or(&objects[place]));
                 self.table.found[at] |= !row[at].is_null();
             }
@@ -150,7 +134,7 @@ impl FieldValues {
         let is_own = self.is_own();
         let submitted = self.place_of(ANNOTATION_ID).filter(|_| self.table.found[at] && !field.tags().is_empty());
         let has_identifiers = field.is_free_text() && self.has_identifiers_as_numbers(at);
-        let has_floats = field.is_free_text() && field.rules().checks_all_parts && self.has_identifiers_as_floats(at);
+        let has_floats = field.is_free_text() && self.has_identifiers_as_floats(at);
         for row in &mut self.table.rows {
             let restored = match &row[at] {
                 // Label Studio stores nothing for a choice in which nothing is ticked.
@@ -253,10 +237,6 @@ impl FieldValues {
         let texts = Vec::from_iter(self.table.rows.iter().filter_map(|row| row[at].as_str()));
         let cells = texts.iter().map(|text| Some(WrittenCell { text, is_typed: false }));
         let format = ColumnFormat::infer_each(field, &[cells.collect()])[0];
-        if !self.is_whole {
-            // Only `label` writes confidences beside the values.
-            return (if self.confidences(at).is_some() { format.or(ColumnFormat::OWN) } else { format }, Vec::new());
-        }
         let notes = field.describe_assumptions(texts, format);
         (format, notes.iter().map(|note| note.to_line(&format!("`{}`", field.name))).collect())
     }
@@ -296,25 +276,23 @@ impl FieldValues {
         (!is_read).then(|| FieldCell::Failed(format!("its line has the error `{}`", quoted(&error))))
     }
 
-    /// What a line has in one of [`LINE_COLUMNS`]. Older rules read none of them.
+    /// What a line has in one of [`LINE_COLUMNS`].
     fn read_line_column(&self, line: usize, name: &str) -> Option<String> {
-        let at = self.place_of(name).filter(|_| self.is_whole)?;
+        let at = self.place_of(name)?;
         Some(plain_text(&self.table.rows[line][at]))
     }
 
     fn is_blank(&self, field: usize, value: &Value) -> bool {
         let field = &self.schema.fields[field];
         let is_word_for_blank = |text: &str| field.read_placeholder(text) == Some(Reading::Blank);
-        value.is_null() || self.is_whole && value.as_str().is_some_and(is_word_for_blank)
+        value.is_null() || value.as_str().is_some_and(is_word_for_blank)
     }
 }
 
 pub(super) fn read_documents(path: &Path, names: &[&str], schema: &Schema) -> Result<Values, DataError> {
-    let mut values = read_typed_values(path, names, SheetRequest::for_documents(schema), schema.rules())?;
-    if schema.rules().reads_tool_output {
-        for cell in values.rows.iter_mut().flatten() {
-            unwrap_typed_cell(cell, schema.rules());
-        }
+    let mut values = read_typed_values(path, names, SheetRequest::for_documents(schema))?;
+    for cell in values.rows.iter_mut().flatten() {
+        unwrap_typed_cell(cell);
     }
     Ok(values)
 }

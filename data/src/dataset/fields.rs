@@ -7,7 +7,6 @@ use super::label_studio::{self, Annotations};
 use super::name::folded;
 use super::{OpenOptions, SheetRequest, formats};
 use crate::error::DataError;
-use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -119,19 +118,14 @@ pub fn read_values(path: &Path, names: &[&str]) -> Result<Values, DataError> {
 }
 
 /// As [`read_values`]. Decimals, timestamps, long integers and a workbook's percentages keep their meaning too.
-pub(super) fn read_typed_values(
-    path: &Path,
-    names: &[&str],
-    sheet: SheetRequest,
-    rules: DataRules,
-) -> Result<Values, DataError> {
-    let options = OpenOptions { sheet, keeps_all_types: rules.checks_all_parts, ..OpenOptions::default() };
-    read_values_as(path, names, formats::TYPED, &options, &represent_infinity(rules))
+pub(super) fn read_typed_values(path: &Path, names: &[&str], sheet: SheetRequest) -> Result<Values, DataError> {
+    let options = OpenOptions { sheet, ..OpenOptions::default() };
+    read_values_as(path, names, formats::TYPED, &options, &represent_infinity())
 }
 
 /// No kind of field takes a text that reports an error for a value.
-fn represent_infinity(rules: DataRules) -> Value {
-    if rules.reports_infinities { "error: Infinity".into() } else { Value::Null }
+fn represent_infinity() -> Value {
+    "error: Infinity".into()
 }
 
 fn read_values_as(
@@ -154,8 +148,8 @@ fn read_values_as(
 }
 
 /// The object or list that a cell has as text, in JSON or as Python prints it.
-pub(super) fn parse_literal(text: &str, rules: DataRules) -> Option<Value> {
-    super::literal::parse(text).map(|cell| to_value(&cell, Kind::Jsonl, &represent_infinity(rules)))
+pub(super) fn parse_literal(text: &str) -> Option<Value> {
+    super::literal::parse(text).map(|cell| to_value(&cell, Kind::Jsonl, &represent_infinity()))
 }
 
 /// JSON has no infinite numbers, so they become `infinity`.
@@ -201,7 +195,7 @@ fn scan_columns(
     }
     let find = |name: &&str| {
         let loosely = || columns.iter().find(|column| folded(strip_formula_guard(column)) == folded(name)).cloned();
-        spelled(name, &header.columns, true).or_else(loosely)
+        spelled(name, &header.columns).or_else(loosely)
     };
     let found = Vec::from_iter(requested.iter().map(|names| names.iter().find_map(find)));
     let mut projection = Vec::from_iter(found.iter().flatten().map(|name| (name.as_str(), role)));

@@ -100,13 +100,12 @@ impl<'a> Loader<'a> {
 
     /// Loads a file that a table names, or some pages of it.
     fn load_named(&self, name: &str) -> Result<Checked, Fault> {
-        let rules = self.options.rules();
-        if let Some((file, page)) = split_page_name(name).filter(|_| rules.documents) {
+        if let Some((file, page)) = split_page_name(name) {
             let document = self.open_pages(file, PageSelection::only(page))?;
             let images = document.split_pages().map(|(_, image)| image).collect::<Result<_, _>>()?;
             return Ok((images, None));
         }
-        if let Some((file, selection)) = split_range_name(name).filter(|_| rules.renders_more) {
+        if let Some((file, selection)) = split_range_name(name) {
             return Ok((self.open_pages(file, selection)?.join_range(name)?, None));
         }
         self.load_file(name, name)?.into_images()
@@ -145,7 +144,7 @@ impl<'a> Loader<'a> {
         shown: &str,
     ) -> Result<LoadedFile<'a>, Fault> {
         let is_misnamed = is_document(Path::new(shown)) && !is_image(&bytes);
-        if self.options.rules().documents && (DocumentFormat::detect(&bytes).is_some() || is_misnamed) {
+        if DocumentFormat::detect(&bytes).is_some() || is_misnamed {
             let file = keep_document(&bytes, name, origin);
             return Document::open(file, &bytes, None, self.options).map(LoadedFile::Document);
         }
@@ -202,24 +201,24 @@ fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
     // Files from Windows have their own separator.
     let slashed = name.replace('\\', "/");
     let find = |name: &str| starts.iter().map(|start| start.join(name)).find(|path| path.exists());
-    let mut completed = EXTENSIONS.iter().filter(|_| options.rules().columns).map(|end| format!("{slashed}.{end}"));
+    let mut completed = EXTENSIONS.iter().map(|end| format!("{slashed}.{end}"));
     let path = find(name).or_else(|| find(&slashed)).or_else(|| completed.find_map(|name| find(&name)));
     let Some(path) = path else {
         let tried = starts.first().map(|s| quoted(&s.join(name).display().to_string())).unwrap_or_default();
-        if options.rules().renders_more && name.contains("#page") {
+        if name.contains("#page") {
             return Err(fault("write its pages as in #page=2, #page=1-3 or #page=2-last".to_owned()));
         }
         return Err(fault(format!("{tried} does not exist; paths start at the data file, or at data.image_root")));
     };
     let real = path.canonicalize().map_err(|e| fault(e.to_string()))?;
-    if options.rules().folders && is_written_inside(&path, root) {
+    if is_written_inside(&path, root) {
         return Ok(real);
     }
     let home = as_directory(root).canonicalize().map_err(|e| fault(format!("{}: {e}", root.display())))?;
     // A data file that was found through a link to a directory has its images there.
     let linked = options.image_root.is_none() && loader.base.starts_with(root);
     let base = as_directory(loader.base).canonicalize().ok().filter(|_| linked);
-    if real.starts_with(&home) || base.is_some_and(|b| real.starts_with(b)) || is_hub_blob(&real, &home, options) {
+    if real.starts_with(&home) || base.is_some_and(|b| real.starts_with(b)) || is_hub_blob(&real, &home) {
         return Ok(real);
     }
     Err(fault(format!("leads out of {}; set data.image_root to a directory that holds all images", home.display())))
@@ -240,10 +239,10 @@ fn as_directory(path: &Path) -> &Path {
 
 /// In the hub's cache, files of `datasets--x/snapshots/<revision>` are links into `datasets--x/blobs`, or into the
 /// `blobs` that repositories share.
-fn is_hub_blob(real: &Path, home: &Path, options: &OpenOptions) -> bool {
+fn is_hub_blob(real: &Path, home: &Path) -> bool {
     let repository = home.ancestors().find(|a| a.file_name().is_some_and(|n| n == "snapshots")).and_then(Path::parent);
     let is_cached =
         |dir: &&Path| dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"datasets--"));
-    let cache = repository.filter(is_cached).and_then(Path::parent).filter(|_| options.rules().layouts);
+    let cache = repository.filter(is_cached).and_then(Path::parent);
     repository.into_iter().chain(cache).any(|dir| real.starts_with(dir.join("blobs")))
 }

@@ -48,7 +48,7 @@ pub(super) struct Implied {
 }
 
 fn present<'a>(names: &'a str, available: &'a [Available]) -> impl Iterator<Item = String> + 'a {
-    names.split('|').filter_map(|name| spelled(name, available, true))
+    names.split('|').filter_map(|name| spelled(name, available))
 }
 
 /// `data.question_column`, or a less usual name if it is the default and finds nothing.
@@ -68,7 +68,7 @@ pub(super) fn label_column(chosen: &Chosen, available: &[Available]) -> Option<S
 /// `A`, `B`, …; `option_a`, …; or `choice1`, ….
 fn option_columns(available: &[Available]) -> Vec<String> {
     let series = |prefix: &str, mark: fn(usize) -> String| {
-        Vec::from_iter((0..26).map_while(|i| spelled(&format!("{prefix}{}", mark(i)), available, true)))
+        Vec::from_iter((0..26).map_while(|i| spelled(&format!("{prefix}{}", mark(i)), available)))
     };
     let marks: [fn(usize) -> String; 3] = [letter, |i| i.to_string(), |i| (i + 1).to_string()];
     let named = ["option", "choice"].into_iter().flat_map(|prefix| marks.map(|mark| series(prefix, mark)));
@@ -78,9 +78,6 @@ fn option_columns(available: &[Available]) -> Vec<String> {
 
 impl Implied {
     pub fn infer(chosen: &Chosen, options: &OpenOptions, available: &[Available]) -> Self {
-        if !options.rules().columns {
-            return Self::default();
-        }
         // `eval --by` reads any column as the id, which must not change the prompt.
         let is_read = |name: &String| chosen.names().iter().any(|(n, role)| n == name && *role != "id");
         let unread = |names: &str| Vec::from_iter(present(names, available).filter(|name| !is_read(name)));
@@ -88,7 +85,7 @@ impl Implied {
             spare_images: unread(&options.columns.image),
             index: present("index", available).next(),
             unsupported: unread(UNSUPPORTED),
-            set: present(SET, available).next().filter(|_| options.rules().audits),
+            set: present(SET, available).next(),
             ..Self::default()
         };
         // One fixed question has nothing to do with the file's own.
@@ -96,7 +93,7 @@ impl Implied {
             return this;
         }
         this.system = unread(SYSTEM).into_iter().next();
-        this.prefill = unread(PREFILL).pop().filter(|_| options.rules().foreign_prompts);
+        this.prefill = unread(PREFILL).pop();
         this.choices = present(CHOICES, available).next().map_or_else(|| option_columns(available), |name| vec![name]);
         this.shows_choices = this.choices.iter().any(|name| is_read(name) || name == SHOWN_CHOICES);
         // A preset knows its layout.

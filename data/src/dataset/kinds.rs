@@ -3,7 +3,6 @@
 use super::name::quoted;
 use crate::error::DataError;
 use crate::pages::split_range_name;
-use quorum_core::rules::DataRules;
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
 
@@ -32,13 +31,11 @@ pub(super) struct Input {
 const READ: &str = "give .parquet, .jsonl, .json, .csv, .tsv, .xlsx, .arrow or .tar, or a directory of them or of \
                     images (.png, .jpg, .webp, .gif, .bmp, .tif, .pdf)";
 
-pub(super) const NEWER_RULES: &str = "documents need data.rules=5 or higher, with which a new run starts";
-
 /// Files that describe a data set and hold none of it.
 const DESCRIPTIONS: [&str; 6] =
     ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json", "config.json", "croissant.json"];
 
-/// Files that are rendered first. Older rules do not read them.
+/// Files that are rendered first.
 const DOCUMENTS: &[&str] = &["pdf", "tiff", "tif", "heic", "heif"];
 const UNSUPPORTED_IMAGES: &[&str] = &["avif", "svg", "ico", "ppm", "jxl"];
 /// Camera and scanner formats. A table or an archive may hold one beside the image that is read, so there they are not
@@ -80,8 +77,8 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
 }
 
 /// The kind of a file in a folder, where a document counts as an image.
-pub(super) fn find_kind(path: &Path, rules: DataRules) -> Option<Kind> {
-    kind_of(path).or((rules.documents && is_document(path)).then_some(Kind::Image))
+pub(super) fn find_kind(path: &Path) -> Option<Kind> {
+    kind_of(path).or((is_document(path)).then_some(Kind::Image))
 }
 
 pub(super) fn is_document(path: &Path) -> bool {
@@ -106,10 +103,10 @@ pub(super) fn is_image(path: &Path) -> bool {
     kind_of(path) == Some(Kind::Image) || extension(path).is_some_and(is_other_image)
 }
 
-/// Whether a table's cell names an image, a document that these rules read, or a page of one.
-pub(super) fn names_image(name: &str, rules: DataRules) -> bool {
+/// Whether a table's cell names an image, a document, or a page of one.
+pub(super) fn names_image(name: &str) -> bool {
     let file = split_range_name(name).map_or(name, |(file, _)| file);
-    is_image(name.as_ref()) || rules.documents && is_document(file.as_ref())
+    is_image(name.as_ref()) || is_document(file.as_ref())
 }
 
 pub(super) fn is_video(path: &Path) -> bool {
@@ -124,7 +121,7 @@ fn extension(path: &Path) -> Option<String> {
 pub(super) fn unknown(path: &Path) -> DataError {
     let (what, hint) = match kind_of(path) {
         Some(Kind::Image) => ("an image".to_string(), "give a table".to_string()),
-        _ if is_document(path) => ("a document".to_string(), NEWER_RULES.to_string()),
+        _ if is_document(path) => ("a document".to_string(), "give a table".to_string()),
         _ => ("unknown kind of file".to_string(), advice(path).unwrap_or_else(|| READ.to_string())),
     };
     DataError::UnknownKind { path: path.to_path_buf(), what, hint }

@@ -73,16 +73,12 @@ impl Dataset {
     }
 
     fn match_labels(&self, path: &Path) -> Result<Matched, DataError> {
-        if !self.options.rules().reads_labels_as_data {
-            let options = OpenOptions { rules: self.options.rules, ..OpenOptions::default() };
-            return self.match_table(path, &options);
-        }
         if path == self.path && self.records.iter().any(|record| record.answer.is_some()) {
             return self.match_questions(self, path).map(Matched::Answers);
         }
         let has_column = |name: &str| {
             let opened = kind_of(path).and_then(|kind| formats::open(path, kind, &self.options).ok());
-            opened.is_some_and(|(_, header)| spelled(name, &header.columns, true).is_some())
+            opened.is_some_and(|(_, header)| spelled(name, &header.columns).is_some())
         };
         if has_column("row") {
             return self.match_table(path, &self.options);
@@ -133,7 +129,7 @@ impl Dataset {
             let Some(id) = &record.id else { continue };
             let Some(labels) = found.get(&Key::Id(id.clone())) else { continue };
             let first = *first_with_id.entry(id).or_insert(record);
-            if options.rules().reads_labels_as_data && first.row != record.row && first.content() != record.content() {
+            if first.row != record.row && first.content() != record.content() {
                 let reason =
                     format!("rows {} and {} of the data both have the id `{}`", first.row, record.row, quoted(id));
                 return Err(DataError::UnclearLabels { path: path.to_owned(), reason });
@@ -156,17 +152,16 @@ impl OpenOptions {
 }
 
 fn read_table(path: &Path, options: &OpenOptions) -> Result<HashMap<Key, Labels>, DataError> {
-    let reads_as_data = options.rules().reads_labels_as_data;
     let (table, header) = formats::open(path, kind_of(path).unwrap_or(Kind::Jsonl), options)?;
-    let find = |names: &str| names.split('|').find_map(|name| spelled(name, &header.columns, true));
-    let answer = find(&options.columns.answer).filter(|_| reads_as_data).or_else(|| find("answer"));
-    let id = find("id").or_else(|| find(&options.columns.id).filter(|_| reads_as_data));
+    let find = |names: &str| names.split('|').find_map(|name| spelled(name, &header.columns));
+    let answer = find(&options.columns.answer).or_else(|| find("answer"));
+    let id = find("id").or_else(|| find(&options.columns.id));
     let names = [(find("row"), "row"), (id, "id"), (answer, "answer")];
     let names = names.map(|(found, usual)| found.unwrap_or_else(|| usual.to_owned()));
     let [number, id, answer] = &names;
 
     let read_label = |text: String| {
-        let text = if reads_as_data { unwrapped(&text, options.answer_form, &mut Vec::new()) } else { text };
+        let text = unwrapped(&text, options.answer_form, &mut Vec::new());
         with_decimal_point(&text, header.decimal_comma, &mut Vec::new()).unwrap_or(text)
     };
     let mut found: HashMap<Key, Labels> = HashMap::new();
@@ -179,7 +174,7 @@ fn read_table(path: &Path, options: &OpenOptions) -> Result<HashMap<Key, Labels>
             (None, Some(id)) => Key::Id(id.to_owned()),
             (None, None) => return Err("neither `row` nor `id`".to_owned()),
         };
-        if reads_as_data && found.get(&key).is_some_and(|earlier| earlier.texts != labels.texts) {
+        if found.get(&key).is_some_and(|earlier| earlier.texts != labels.texts) {
             return Err("an earlier line has the same row or id, and another label; give each row one line".to_owned());
         }
         found.insert(key, labels);
@@ -205,12 +200,12 @@ mod tests {
     use super::*;
 
     /// The labels that the rows of `data` get from `labels`. Both are CSV.
-    fn attach(data: &str, labels: &str, rules: u32) -> Result<Vec<String>, String> {
+    fn attach(data: &str, labels: &str) -> Result<Vec<String>, String> {
         let dir = tempfile::tempdir().unwrap();
         let [data_path, labels_path] = ["data.csv", "labels.csv"].map(|name| dir.path().join(name));
         std::fs::write(&data_path, data).unwrap();
         std::fs::write(&labels_path, labels).unwrap();
-        let mut data = Dataset::open(&data_path, &OpenOptions { rules, ..OpenOptions::default() }).unwrap();
+        let mut data = Dataset::open(&data_path, &OpenOptions::default()).unwrap();
         data.attach_labels(&labels_path).map_err(|error| error.to_string())?;
         Ok(data.records.iter().map(|record| record.answer.clone().unwrap_or_default()).collect())
     }
@@ -224,9 +219,8 @@ mod tests {
             "question,answer\nq,So #### 2\nr,3\np,1\n",
             "id,question,answer\ny,Other words,2\nx,p,1\n",
         ] {
-            assert_eq!(attach(data, labels, 8).unwrap(), ["1", "2"], "{labels}");
+            assert_eq!(attach(data, labels).unwrap(), ["1", "2"], "{labels}");
         }
-        assert_eq!(attach(data, "row,answer\n0,So #### 1\n", 7).unwrap(), ["So #### 1", ""], "a stored run's labels");
     }
 
     #[test]
@@ -242,9 +236,9 @@ mod tests {
     #[test]
     fn a_repeated_id_is_never_matched_by_guess() {
         let data = "id,question\n0,p\n0,q\n";
-        assert_eq!(attach(data, "id,question,answer\n0,q,2\n0,p,1\n", 8).unwrap(), ["1", "2"]);
-        assert!(attach(data, "id,answer\n0,1\n0,2\n", 8).unwrap_err().contains("same row or id"));
-        assert!(attach(data, "id,answer\n0,1\n", 8).unwrap_err().contains("both have the id `0`"));
-        assert!(attach(data, "question,answer\nr,0\nr,0\nq,1\nq,2\n", 8).unwrap_err().contains("rows 2 and 3"));
+        assert_eq!(attach(data, "id,question,answer\n0,q,2\n0,p,1\n").unwrap(), ["1", "2"]);
+        assert!(attach(data, "id,answer\n0,1\n0,2\n").unwrap_err().contains("same row or id"));
+        assert!(attach(data, "id,answer\n0,1\n").unwrap_err().contains("both have the id `0`"));
+        assert!(attach(data, "question,answer\nr,0\nr,0\nq,1\nq,2\n").unwrap_err().contains("rows 2 and 3"));
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn read_lists(
         _ => return Ok(None),
     };
     let names = Vec::from_iter(KEY_COLUMNS.into_iter().chain(table.headings.iter().map(String::as_str)));
-    let values = read_typed_values(path, &names, SheetRequest::for_list(table), table.field.rules())?;
+    let values = read_typed_values(path, &names, SheetRequest::for_list(table))?;
     if values.columns.is_empty() {
         return Ok(None);
     }

@@ -132,7 +132,7 @@ impl Gathered {
             let name = file.path.strip_prefix(&source.root).unwrap_or(&file.path).display().to_string();
             let loader = Loader::new(&file.path, &source.root, options);
             let build = |(name, images): (String, Result<Checked, Fault>)| {
-                images.and_then(|images| build_row(images, &name, &question, options)).map_err(|fault| {
+                images.and_then(|images| build_row(images, &name, &question)).map_err(|fault| {
                     let id = Some(name.clone());
                     let question = Some(question.clone());
                     fault.about(Skipped { id, images: vec![name], question, ..Skipped::default() })
@@ -158,7 +158,7 @@ impl Gathered {
         for Outcome { number, built, .. } in outcomes {
             let row = first + number;
             self.rows = row + 1;
-            match built.and_then(|built| add_options_past_z(built, &self.data.options)) {
+            match built.and_then(add_options_past_z) {
                 Ok(Built { record, labels, notes, .. }) => {
                     self.labels.extend((!labels.texts.is_empty()).then_some((self.data.len(), labels)));
                     self.data.records.push(Record { row, ..record });
@@ -172,9 +172,9 @@ impl Gathered {
 
 /// Adds the options that a question lists after Z, as 27, 28 and so on.
 /// Refuses a row whose options cannot be told apart by their marks.
-fn add_options_past_z(mut built: Built, options: &OpenOptions) -> Result<Built, Fault> {
+fn add_options_past_z(mut built: Built) -> Result<Built, Fault> {
     let Record { question, choices, .. } = &mut built.record;
-    if !options.rules().rows || choices.len() < 26 {
+    if choices.len() < 26 {
         return Ok(built);
     }
     if choices.len() == 26 {
@@ -209,8 +209,8 @@ fn load_rows(path: &Path, name: String, loader: &Loader) -> Vec<(String, Result<
     }
 }
 
-fn build_row((images, loss): Checked, name: &str, question: &str, options: &OpenOptions) -> Result<Built, Fault> {
-    let choices = if options.rules().prompts { quorum_core::answer::options::in_text(question) } else { Vec::new() };
+fn build_row((images, loss): Checked, name: &str, question: &str) -> Result<Built, Fault> {
+    let choices = quorum_core::answer::options::in_text(question);
     let question = place_pages(&place_images(question, 1, ImagePlacement::FirstIfNone)?, [images.len()]);
     let record = Record { id: Some(name.to_owned()), question, images, choices, ..Record::default() };
     Ok(Built { record, notes: Vec::from_iter(loss.map(Note::Lost)), ..Built::default() })

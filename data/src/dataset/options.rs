@@ -4,7 +4,6 @@ use super::{ChoiceList, SheetRequest};
 use crate::decode::Limits;
 use crate::record::Columns;
 use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};
-use quorum_core::rules::DataRules;
 use std::path::PathBuf;
 
 /// What a command needs for a cell of a schema, in bytes, if it holds all answers of a few voters in memory.
@@ -38,8 +37,6 @@ pub struct OpenOptions {
     /// Named in messages about columns.
     pub preset: String,
     pub check: ImageCheck,
-    /// As `data.rules`.
-    pub rules: u32,
     /// Leave images on disk until [`crate::ImageBytes::load`] asks for them.
     pub lazy: bool,
     /// As `data.choices` and `data.choice_ids`.
@@ -61,18 +58,12 @@ pub struct OpenOptions {
     /// The bytes that the command needs for each of them, beside its question.
     pub cell_bytes: u64,
     pub sheet: SheetRequest,
-    /// Whether the fields of a Parquet file keep the types of times, of nested timestamps and of large floats.
-    pub keeps_all_types: bool,
 }
 
 impl OpenOptions {
-    pub(super) fn rules(&self) -> DataRules {
-        DataRules::new(self.rules)
-    }
-
     /// Longest row of a text file: its text, and its images in base64.
     pub(super) fn max_row_bytes(&self) -> u64 {
-        let images = if self.rules().dialects { (self.limits.max_bytes / 3).saturating_mul(4) } else { 0 };
+        let images = (self.limits.max_bytes / 3).saturating_mul(4);
         self.max_record_bytes.saturating_add(images)
     }
 
@@ -114,7 +105,6 @@ impl From<&DataSection> for OpenOptions {
             max_record_bytes: section.max_record_bytes,
             preset: section.preset.clone(),
             check: ImageCheck::Full,
-            rules: section.rules,
             lazy: false,
             choices: ChoiceList { answers: section.choices.clone(), ids: section.choice_ids.clone() },
             schema: section.schema.clone(),
@@ -126,7 +116,6 @@ impl From<&DataSection> for OpenOptions {
             memory: None,
             cell_bytes: CELL_BYTES,
             sheet: SheetRequest::default(),
-            keeps_all_types: false,
         }
     }
 }

@@ -8,7 +8,6 @@ use crate::record::ImageBytes;
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use quorum_core::rules::DataRules;
 
 /// Text that is longer and all of base64's letters is no path.
 const LONGEST_PATH: usize = 4096;
@@ -22,7 +21,7 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
     .with_decode_allow_trailing_bits(true);
 
-/// Fields in which an object names or holds its image. Version 1 of the rules knows the first two.
+/// Fields in which an object names or holds its image.
 const FIELDS: [&str; 11] =
     ["path", "url", "image", "image_url", "image_path", "file_name", "filename", "file", "src", "base64", "data"];
 
@@ -47,31 +46,27 @@ impl ImageCell {
 }
 
 /// The images of a cell; `None` if it is empty, which an empty list is not.
-pub(super) fn images(column: &str, cell: &Cell, rules: DataRules) -> Result<Option<Vec<ImageCell>>, Fault> {
-    if *cell == Cell::Null || rules.prompts && !matches!(cell, Cell::List(_)) && cell.is_missing() {
+pub(super) fn images(column: &str, cell: &Cell) -> Result<Option<Vec<ImageCell>>, Fault> {
+    if *cell == Cell::Null || !matches!(cell, Cell::List(_)) && cell.is_missing() {
         return Ok(None);
     }
     let mut found = Vec::new();
-    collect(column, &cell.parsed_by(rules, "[\""), rules, &mut found).map(|()| Some(found))
+    collect(column, &cell.parsed(), &mut found).map(|()| Some(found))
 }
 
-fn collect(column: &str, cell: &Cell, rules: DataRules, found: &mut Vec<ImageCell>) -> Result<(), Fault> {
+fn collect(column: &str, cell: &Cell, found: &mut Vec<ImageCell>) -> Result<(), Fault> {
     let other = || wrong(column, "must hold a path, an image in base64, {\"path\": …}, or a list of these");
-    let parsed = rules.prompts.then(|| cell.parsed());
-    match parsed.as_deref().unwrap_or(cell) {
+    match &*cell.parsed() {
         // Lists are padded with nulls to one length.
-        Cell::Null if rules.prompts && !found.is_empty() => {}
+        Cell::Null if !found.is_empty() => {}
         Cell::Null => return Err(wrong(column, "has an image with neither bytes nor path")),
-        Cell::Text(text) if rules.prompts && names(text).all(|name| kinds::names_image(name, rules)) => {
+        Cell::Text(text) if names(text).all(kinds::names_image) => {
             found.extend(names(text).map(|name| parse_text(column, name)).collect::<Result<Vec<_>, _>>()?);
         }
         Cell::Text(text) if !text.is_empty() => found.push(parse_text(column, text)?),
         cell @ (Cell::Bytes(_) | Cell::List(_)) => match bytes(cell) {
             Some(bytes) => found.push(ImageCell::Bytes(bytes, None)),
-            None if !rules.prompts && cell.items().iter().any(|c| matches!(c, Cell::List(_)) && bytes(c).is_none()) => {
-                return Err(other());
-            }
-            None => cell.items().iter().try_for_each(|item| collect(column, item, rules, found))?,
+            None => cell.items().iter().try_for_each(|item| collect(column, item, found))?,
         },
         cell => match cell.any(&["bytes"]) {
             Some(encoded) => {
@@ -79,8 +74,8 @@ fn collect(column: &str, cell: &Cell, rules: DataRules, found: &mut Vec<ImageCel
                 found.push(ImageCell::Bytes(bytes(encoded).ok_or_else(other)?, name));
             }
             None => {
-                let inner = cell.any(if rules.prompts { &FIELDS } else { &FIELDS[..2] });
-                collect(column, inner.ok_or_else(other)?, rules, found)?;
+                let inner = cell.any(&FIELDS);
+                collect(column, inner.ok_or_else(other)?, found)?;
             }
         },
     }

@@ -56,7 +56,7 @@ pub(super) fn failed() -> Result<Built, Fault> {
 impl<'a> FileReader<'a> {
     pub fn open(file: &'a Input, root: &'a Path, options: &'a OpenOptions) -> Result<Self, DataError> {
         let (table, header) = formats::open(&file.path, file.kind, options)?;
-        if options.rules().folders && file.kind == Kind::Json && is_coco(&*table, &header)? {
+        if file.kind == Kind::Json && is_coco(&*table, &header)? {
             return Err(DataError::Coco { path: file.path.clone() });
         }
         let chosen = (!header.columns.is_empty()).then(|| Chosen::for_file(&file.path, options, &header.columns));
@@ -81,7 +81,7 @@ impl<'a> FileReader<'a> {
         let columns = self.header.columns.iter();
         let unread = columns.filter(|a| !is_read(&a.name) && !chosen.implied.unsupported.contains(&a.name));
         let names = unread.flat_map(|a| std::iter::once(&a.name).chain(&a.fields)).filter(|name| !is_read(name));
-        names.filter(|_| options.rules().columns && options.columns.image.ends_with("|none")).cloned().collect()
+        names.filter(|_| options.columns.image.ends_with("|none")).cloned().collect()
     }
 
     fn sniff(&self, names: &[String]) -> Result<ImageColumns, DataError> {
@@ -113,7 +113,7 @@ impl<'a> FileReader<'a> {
 
     fn may_search_folders(&self) -> bool {
         let options = self.loader.options;
-        options.rules().folders && options.image_root.is_none()
+        options.image_root.is_none()
     }
 
     /// Looks for the one folder beside the table that has the files which these columns name, and reads images from
@@ -161,9 +161,6 @@ impl<'a> FileReader<'a> {
     fn look_again(&mut self, outcomes: &[Outcome]) -> Result<bool, DataError> {
         let options = self.loader.options;
         let Some(chosen) = &self.chosen else { return Ok(false) };
-        if !options.rules().rows {
-            return self.find_images();
-        }
         let named = chosen.images.clone();
         let needs_images = chosen.needs_images(options);
         let is_broken = |o: &Outcome| o.built.as_ref().is_err_and(|fault| fault.kind != Fault::MISSING_FIELD);
@@ -233,7 +230,7 @@ impl<'a> FileReader<'a> {
             let reread = whole.reread.as_ref();
             let chosen = chosen.ok_or_else(|| Fault::new(Fault::MISSING_FIELD, "an empty object"))?;
             let borrowed = lender(whole, chosen).and_then(|index| lent.get(index));
-            Builder { row, reread, borrowed, chosen, loader, rules: loader.options.rules(), decimal_comma }.build()
+            Builder { row, reread, borrowed, chosen, loader, decimal_comma }.build()
         };
         let all = each(rows, one, failed);
         let outcome = |(row, mut built): (&Row, Result<Built, Fault>)| {

@@ -1,11 +1,9 @@
 //! Which of a data set's files are read, by their names and its card alone. Local directories and downloads share this.
 
-use super::OpenOptions;
 use super::card::{CARD, Card, Config};
 use super::kinds::{Input, Kind, find_kind, is_description, nothing_in};
 use super::splits::{meant, one_split, stem, whole};
 use crate::error::DataError;
-use quorum_core::rules::DataRules;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +20,6 @@ pub fn select_files(
 ) -> Result<Vec<String>, DataError> {
     let root = Path::new("DATASET");
     let mut card = Card::parse(card.unwrap_or_default());
-    let rules = OpenOptions::default().rules();
     let visible = files.iter().filter(|name| !name.split('/').any(|part| part.starts_with('.')));
     let paths: Vec<PathBuf> = visible.clone().map(|name| root.join(name)).collect();
     let mut dir = root.to_path_buf();
@@ -41,8 +38,8 @@ pub fn select_files(
     }
     let within = paths.iter().filter(|path| path.starts_with(&dir));
     let inputs: Vec<Input> =
-        within.filter_map(|path| Some(Input { kind: find_kind(path, rules)?, path: path.clone() })).collect();
-    let chosen = select(&dir, inputs.clone(), &card, (subset, split), rules)?;
+        within.filter_map(|path| Some(Input { kind: find_kind(path)?, path: path.clone() })).collect();
+    let chosen = select(&dir, inputs.clone(), &card, (subset, split))?;
     if chosen.is_empty() {
         return Err(nothing_in(&dir, &paths));
     }
@@ -61,7 +58,6 @@ pub(super) fn select(
     mut files: Vec<Input>,
     card: &Card,
     (subset, split): (Option<&str>, Option<&str>),
-    rules: DataRules,
 ) -> Result<Vec<Input>, DataError> {
     files.sort_by(|a, b| a.path.cmp(&b.path));
     if let Some(config) = card.config(subset) {
@@ -82,14 +78,14 @@ pub(super) fn select(
             (None, [_]) if split.is_none() => return whole(dir, &all).map(|()| all),
             // Files without a split are `train`.
             (None, []) if split == Some("train") && !all.is_empty() => {
-                return one_split(dir, all.clone(), split, rules).or_else(|_| one_split(dir, all, None, rules));
+                return one_split(dir, all.clone(), split).or_else(|_| one_split(dir, all, None));
             }
             _ if subset.is_some() || !all.is_empty() => files = all,
             _ => {}
         }
     }
     let files = preferred(files);
-    let files = if files.is_empty() { files } else { one_split(dir, files, split, rules)? };
+    let files = if files.is_empty() { files } else { one_split(dir, files, split)? };
     let owners: Vec<_> =
         card.0.iter().map(|c| (&*c.name, listed(dir, &files, c, None).len())).filter(|(_, n)| *n > 0).collect();
     if owners.len() > 1 && owners.iter().all(|(_, n)| *n < files.len()) {

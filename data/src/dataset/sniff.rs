@@ -30,9 +30,8 @@ enum Sign {
 
 /// The sign, and what identifies the image.
 fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
-    let rules = loader.options.rules();
-    let name = match picture::images("", cell, rules).map(|images| images?.into_iter().next()) {
-        Ok(Some(ImageCell::Bytes(bytes, _))) if rules.documents && DocumentFormat::detect(&bytes).is_some() => {
+    let name = match picture::images("", cell).map(|images| images?.into_iter().next()) {
+        Ok(Some(ImageCell::Bytes(bytes, _))) if DocumentFormat::detect(&bytes).is_some() => {
             return Some((Sign::Document, blake3::hash(&bytes)));
         }
         Ok(Some(ImageCell::Bytes(bytes, _))) => {
@@ -45,7 +44,7 @@ fn sign(cell: &Cell, loader: &Loader) -> Option<(Sign, blake3::Hash)> {
         }
     };
     let file = split_range_name(&name).map_or(&*name, |(file, _)| file);
-    if rules.documents && is_document(file.as_ref()) && loader.locate(file).is_some() {
+    if is_document(file.as_ref()) && loader.locate(file).is_some() {
         return Some((Sign::Document, blake3::hash(name.as_bytes())));
     }
     match loader.locate(&name).filter(|path| read_file(path, 16).is_ok_and(|start| picture::is_image(&start))) {

@@ -32,36 +32,33 @@ pub(super) struct Source {
 pub(super) fn find(path: &Path, options: &OpenOptions) -> Result<Source, DataError> {
     let (location, requested_split) = separate_split(path);
     let location = location.to_path_buf();
-    let Layout { location, card, subset } =
-        if options.rules().layouts { read_layout(location) } else { Layout { location, ..Layout::default() } };
+    let Layout { location, card, subset } = read_layout(location);
     let missing =
         |e: std::io::Error| if e.kind() == ErrorKind::NotFound { not_found(path) } else { DataError::io(&location, e) };
     if !fs::metadata(&location).map_err(missing)?.is_dir() {
         // Excel's "Unicode Text" is TSV in UTF-16, named `.txt`.
         let unicode =
             || super::stored::read_file(&location, 1).is_ok_and(|start| start == b"\xff\xfe").then_some(Kind::Csv);
-        let kind = find_kind(&location, options.rules()).or_else(unicode).ok_or_else(|| unknown(&location))?;
+        let kind = find_kind(&location).or_else(unicode).ok_or_else(|| unknown(&location))?;
         if requested_split.is_some() {
             return Err(not_found(path));
         }
         let root = location.parent().unwrap_or(Path::new("")).to_path_buf();
         return Ok(Source { root, files: vec![Input { path: location, kind }], rest: None });
     }
-    let Walk { files, mut rest, .. } = Walk::scan(&location, options.rules())?;
+    let Walk { files, mut rest, .. } = Walk::scan(&location)?;
     // Beside archives, a document is more likely to describe them than to be the data.
     let has_archives = files.iter().any(|f| f.kind == Kind::Tar);
     let has_images = files.iter().any(|f| f.kind == Kind::Image && !(has_archives && is_document(&f.path)));
     let mut readable = Vec::new();
     for file in files {
-        if !options.rules().layouts && matches!(file.kind, Kind::Arrow | Kind::Tar | Kind::Sheet) {
-            rest.push((file.path, LeftOut::OtherData));
-        } else if has_images && folder::is_stray(&file, &location, options) {
+        if has_images && folder::is_stray(&file, &location, options) {
             rest.push((file.path, LeftOut::Unrelated));
         } else {
             readable.push(file);
         }
     }
-    let files = select(&location, readable.clone(), &card, (subset.as_deref(), requested_split), options.rules())?;
+    let files = select(&location, readable.clone(), &card, (subset.as_deref(), requested_split))?;
     let selected = HashSet::<_>::from_iter(files.iter().map(|f| &f.path));
     let tables = !is_images(&files);
     let image = if tables { LeftOut::Unnamed } else { LeftOut::OtherSplit };
@@ -83,7 +80,6 @@ fn nothing_read(dir: &Path, rest: Vec<(PathBuf, LeftOut)>) -> DataError {
         LeftOut::TooDeep => Some("give a folder further down"),
         LeftOut::Unreadable => Some("check the permissions"),
         LeftOut::UnsupportedImage => Some("convert the images to PNG or JPEG, or give them their extension"),
-        LeftOut::Document => Some("start a new run, or change that setting"),
         _ => None,
     };
     if let Some(hint) = rest.iter().find_map(hint) {

@@ -4,7 +4,6 @@ use super::kinds::{Input, Kind};
 use super::split_folders::split_of_each;
 use super::split_names::{split_word, usual};
 use crate::error::DataError;
-use quorum_core::rules::DataRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Component, Path};
@@ -21,17 +20,12 @@ const SHARD_DIGITS: usize = 5;
 type FilesBySplit = BTreeMap<String, Vec<Input>>;
 
 /// Returns the files of the requested split. If none is requested, there must be only one split.
-pub(super) fn one_split(
-    dir: &Path,
-    files: Vec<Input>,
-    requested: Option<&str>,
-    rules: DataRules,
-) -> Result<Vec<Input>, DataError> {
-    let splits = group_by_split(dir, &files, rules);
+pub(super) fn one_split(dir: &Path, files: Vec<Input>, requested: Option<&str>) -> Result<Vec<Input>, DataError> {
+    let splits = group_by_split(dir, &files);
     let available = list_available(dir, &splits).join(", ");
     let path = dir.to_path_buf();
     let found = match requested {
-        Some(requested) => select_requested(dir, splits, requested, rules),
+        Some(requested) => select_requested(dir, splits, requested),
         None if splits.len() == 1 => splits.into_values().flatten().collect(),
         None => {
             let example = splits.keys().find(|name| *name != NO_SPLIT).cloned().unwrap_or_default();
@@ -64,27 +58,27 @@ fn list_available<'a>(dir: &Path, splits: &'a FilesBySplit) -> Vec<&'a str> {
 }
 
 /// The files of the split that `requested` means, or else those that have this name or lie in a folder that has it.
-fn select_requested(dir: &Path, mut splits: FilesBySplit, requested: &str, rules: DataRules) -> Vec<Input> {
+fn select_requested(dir: &Path, mut splits: FilesBySplit, requested: &str) -> Vec<Input> {
     if let Some(name) = meant(requested, splits.keys())
         && let Some(files) = splits.remove(&name)
     {
         return files;
     }
     let files = splits.into_values().flatten();
-    files.filter(|file| stem(file) == requested || is_in_folder(dir, file, requested, rules)).collect()
+    files.filter(|file| stem(file) == requested || is_in_folder(dir, file, requested)).collect()
 }
 
-fn is_in_folder(dir: &Path, file: &Input, folder: &str, rules: DataRules) -> bool {
-    if is_split_by_folders(file, rules) {
+fn is_in_folder(dir: &Path, file: &Input, folder: &str) -> bool {
+    if is_split_by_folders(file) {
         list_parents(dir, file).contains(&folder)
     } else {
-        rules.layouts && list_parents(dir, file).last() == Some(&folder)
+        list_parents(dir, file).last() == Some(&folder)
     }
 }
 
 /// Whether the file's split is found by comparing its folders with their siblings, which tells splits from classes.
-fn is_split_by_folders(file: &Input, rules: DataRules) -> bool {
-    rules.folders && file.kind == Kind::Image
+fn is_split_by_folders(file: &Input) -> bool {
+    file.kind == Kind::Image
 }
 
 /// The split of that name, or else its usual name, or else its only synonym.
@@ -109,13 +103,12 @@ struct SplitHint<'a> {
 }
 
 /// `a_train.csv` and `b_train.csv` are parts of `train`, but beside `test.csv`, `test_hard.csv` is a split of its own.
-fn group_by_split(dir: &Path, files: &[Input], rules: DataRules) -> FilesBySplit {
-    let hints = find_hints(dir, files, rules);
+fn group_by_split(dir: &Path, files: &[Input]) -> FilesBySplit {
+    let hints = find_hints(dir, files);
     let names: BTreeSet<String> = hints.iter().map(|hint| hint.name.to_lowercase()).collect();
     let mut splits = FilesBySplit::new();
     for (file, hint) in files.iter().zip(hints) {
         let split = match split_word(hint.name) {
-            Some(word) if !rules.layouts => usual(word),
             Some(word) if !hint.is_exact && !names.contains(word) => word,
             _ => hint.name,
         };
@@ -125,24 +118,24 @@ fn group_by_split(dir: &Path, files: &[Input], rules: DataRules) -> FilesBySplit
 }
 
 /// One hint for each file, in their order.
-fn find_hints<'a>(dir: &Path, files: &'a [Input], rules: DataRules) -> Vec<SplitHint<'a>> {
-    let images = files.iter().filter(|file| is_split_by_folders(file, rules));
+fn find_hints<'a>(dir: &Path, files: &'a [Input]) -> Vec<SplitHint<'a>> {
+    let images = files.iter().filter(|file| is_split_by_folders(file));
     let image_dirs = images.map(|file| list_parents(dir, file)).collect();
     let split_of_dir = split_of_each(&image_dirs);
     let mut hints = Vec::with_capacity(files.len());
     for file in files {
-        if is_split_by_folders(file, rules) {
+        if is_split_by_folders(file) {
             let name = split_of_dir.get(&list_parents(dir, file)).copied().unwrap_or(NO_SPLIT);
             hints.push(SplitHint { name, is_exact: false });
         } else {
-            hints.push(find_hint_in_path(dir, file, rules));
+            hints.push(find_hint_in_path(dir, file));
         }
     }
     hints
 }
 
 /// Looks for the split in the file's own name, then in its folders from the inside out.
-fn find_hint_in_path<'a>(dir: &Path, file: &'a Input, rules: DataRules) -> SplitHint<'a> {
+fn find_hint_in_path<'a>(dir: &Path, file: &'a Input) -> SplitHint<'a> {
     let stem = if file.kind == Kind::Image { "" } else { stem(file) };
     let parents = list_parents(dir, file);
     let split_folder = parents.iter().copied().rfind(|name| split_word(name).is_some());
@@ -158,7 +151,7 @@ fn find_hint_in_path<'a>(dir: &Path, file: &'a Input, rules: DataRules) -> Split
         return SplitHint { name: shard.name, is_exact: shard.name.starts_with(word) };
     }
     match split_folder {
-        Some(folder) if rules.layouts => SplitHint { name: folder, is_exact: false },
+        Some(folder) => SplitHint { name: folder, is_exact: false },
         _ => SplitHint { name: shard.name, is_exact: true },
     }
 }

@@ -136,8 +136,6 @@ fn json_lines_with_every_fault() {
     assert_eq!((data.records()[0].answer.as_deref(), data.records()[0].id.as_deref()), (Some("3"), Some("9")));
     let rows: Vec<u64> = data.skipped_rows().iter().map(|s| s.row).collect();
     assert_eq!(rows, [1, 2, 3, 4, 5, 6]);
-    let stored = Dataset::open(&path, &OpenOptions { rules: 2, ..OpenOptions::default() }).unwrap();
-    assert_eq!(stored.records()[1].row, 8, "earlier rules number the blank line too");
     assert!(data.skipped_rows()[0].reason.contains("b.png"));
     assert!(data.skipped_rows()[4].reason.contains("no question in column `problem`"));
 }

@@ -1,16 +1,15 @@
 //! Takes the values out of the typed fields that Azure Document Intelligence writes. Pure.
 
 use super::fields::parse_literal;
-use quorum_core::rules::DataRules;
 use serde_json::{Map, Value};
 
 /// The keys that say where a field is printed, and how sure Azure is of it.
 const REMARK_KEYS: [&str; 5] = ["confidence", "boundingRegions", "bounding_regions", "spans", "source"];
 
 /// Takes the values out of a cell's typed fields, which a table without types has as text.
-pub fn unwrap_typed_cell(cell: &mut Value, rules: DataRules) {
+pub fn unwrap_typed_cell(cell: &mut Value) {
     let text = cell.as_str().filter(|text| text.contains("type"));
-    let Some(parsed) = text.and_then(|text| parse_literal(text, rules)) else { return unwrap_typed_values(cell) };
+    let Some(parsed) = text.and_then(parse_literal) else { return unwrap_typed_values(cell) };
     let mut unwrapped = parsed.clone();
     unwrap_typed_values(&mut unwrapped);
     if unwrapped != parsed {

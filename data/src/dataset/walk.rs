@@ -1,12 +1,11 @@
 //! Lists every file below a directory: those that may be read, and the others, each with its reason.
 
 use super::account::LeftOut;
-use super::kinds::{Input, find_kind, is_document, is_unsupported_image};
+use super::kinds::{Input, find_kind, is_unsupported_image};
 use super::picture;
 use super::stored::read_file;
 use crate::error::DataError;
 use crate::pages::DocumentFormat;
-use quorum_core::rules::DataRules;
 use std::collections::HashSet;
 use std::fs::{self, DirEntry};
 use std::io;
@@ -52,13 +51,13 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub fn scan(dir: &Path, rules: DataRules) -> Result<Self, DataError> {
+    pub fn scan(dir: &Path) -> Result<Self, DataError> {
         let mut walk = Self::default();
-        walk.enter(dir, DEPTH, rules).map_err(|e| DataError::io(dir, e))?;
+        walk.enter(dir, DEPTH).map_err(|e| DataError::io(dir, e))?;
         Ok(walk)
     }
 
-    fn enter(&mut self, dir: &Path, depth: usize, rules: DataRules) -> io::Result<()> {
+    fn enter(&mut self, dir: &Path, depth: usize) -> io::Result<()> {
         if !self.seen.insert(dir.canonicalize()?) {
             self.rest.push((dir.to_owned(), LeftOut::FolderLink));
             return Ok(());
@@ -70,18 +69,18 @@ impl Walk {
             let name = name.to_string_lossy();
             if name.starts_with('.') {
                 self.leave_out(&entry, LeftOut::Hidden);
-            } else if is_dir && rules.folders && is_system_folder(&name) {
+            } else if is_dir && is_system_folder(&name) {
                 self.leave_out(&entry, LeftOut::System);
             } else if is_dir && depth == 0 {
                 self.leave_out(&entry, LeftOut::TooDeep);
             } else if is_dir {
-                match self.enter(&path, depth - 1, rules) {
+                match self.enter(&path, depth - 1) {
                     Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
                         self.rest.push((path, LeftOut::Unreadable))
                     }
                     entered => entered?,
                 }
-            } else if let Some(kind) = find_kind(&path, rules).filter(|_| path.is_file()) {
+            } else if let Some(kind) = find_kind(&path).filter(|_| path.is_file()) {
                 self.files.push(Input { path, kind });
             } else {
                 let reason = why_unread(&path);
@@ -118,8 +117,6 @@ fn why_unread(path: &Path) -> LeftOut {
         |start: &[u8]| DocumentFormat::detect(start).is_some() || start.get(4..12) == Some(b"ftypavif");
     if !path.exists() {
         LeftOut::BrokenLink
-    } else if is_document(path) && path.is_file() {
-        LeftOut::Document
     } else if is_unsupported_image(path) || read_file(path, 16).is_ok_and(|s| is_other_image(&s) || is_image(s)) {
         LeftOut::UnsupportedImage
     } else {

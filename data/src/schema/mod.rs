@@ -11,11 +11,9 @@
 //! months, digits and separators from ICU4X, which has no parsers of its own. It accounts for every character of a
 //! text, and gives the text's value under each notation that it fits. The column's format then chooses among those. A
 //! canonical label has one meaning, and a ballot records whether its value had a type, so neither is guessed at again.
-//! `lenient/` keeps the readers of `data.rules` 1 to 3 for stored runs.
 
 mod cell;
 mod kinds;
-mod lenient;
 mod limits;
 mod list;
 mod object;
@@ -46,7 +44,6 @@ pub use shape::ColumnShape;
 use kinds::Behaviour;
 use limits::ValueLimits;
 use quorum_core::config::DataSection;
-use quorum_core::rules::DataRules;
 use read::locale::Locale;
 use serde_json::{Value, json};
 use shape::Member;
@@ -83,8 +80,6 @@ pub struct SchemaField {
     behaviour: Behaviour,
     limits: ValueLimits,
     locale: Option<Arc<Locale>>,
-    /// Without `whole_values`, [`lenient`] reads what models write.
-    rules: DataRules,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,13 +131,12 @@ pub struct FieldQuestion {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaSource {
     pub text: String,
-    pub rules: u32,
     pub locale: String,
 }
 
 impl From<&DataSection> for SchemaSource {
     fn from(data: &DataSection) -> Self {
-        Self { text: data.schema.clone(), rules: data.rules, locale: data.locale.clone() }
+        Self { text: data.schema.clone(), locale: data.locale.clone() }
     }
 }
 
@@ -166,12 +160,10 @@ impl Schema {
         if data.schema.is_empty() { None } else { Self::load(&data.into()).ok() }
     }
 
-    /// Reads a schema by the newest rules.
-    ///
     /// # Errors
     /// The text is no JSON Schema that Quorum reads. The message names the field and the fix.
     pub fn parse(text: &str) -> Result<Self, String> {
-        parse::parse(text, DataSection::default().behaviours(), None)
+        parse::parse(text, None)
     }
 
     /// Settings hold a schema as text, so the last one is kept, and a process parses its own once.
@@ -186,9 +178,8 @@ impl Schema {
         {
             return Ok(schema.clone());
         }
-        let rules = DataRules::new(source.rules);
-        let locale = if source.locale.is_empty() { None } else { Some(Locale::parse(&source.locale, rules)?) };
-        let schema = parse::parse(&source.text, rules, locale.map(Arc::new))?;
+        let locale = if source.locale.is_empty() { None } else { Some(Locale::parse(&source.locale)?) };
+        let schema = parse::parse(&source.text, locale.map(Arc::new))?;
         *last = Some((source.clone(), schema.clone()));
         Ok(schema)
     }
@@ -202,9 +193,9 @@ impl Schema {
     }
 
     /// # Errors
-    /// The value of `data.locale` names no locale under any rules.
+    /// The value of `data.locale` names no locale.
     pub fn check_locale(name: &str) -> Result<(), String> {
-        Locale::parse(name, DataRules::new(1)).map(drop)
+        Locale::parse(name).map(drop)
     }
 
     /// Whether a field takes the name of a table's column, which may be in any case.
@@ -216,16 +207,6 @@ impl Schema {
 
     pub fn has_lists(&self) -> bool {
         self.fields.iter().any(|field| field.items().is_some())
-    }
-
-    /// False under the older rules that a stored run may have.
-    pub fn reads_whole_values(&self) -> bool {
-        self.fields.iter().all(|field| field.reads_whole_values())
-    }
-
-    /// The rules that all of its fields share.
-    pub(crate) fn rules(&self) -> DataRules {
-        self.fields.first().map_or(DataRules::new(1), |field| field.rules)
     }
 
     /// Pairs each field with its part of `cells`, which has an item for each question.
@@ -307,14 +288,6 @@ impl SchemaField {
     /// # Errors
     /// It is a list or an object where one value belongs, or has a tag that the schema lacks.
     pub fn split(&self, value: &Value) -> Result<Vec<String>, String> {
-        if self.reads_whole_values() { self.split_whole(value) } else { lenient::split(self, value) }
-    }
-
-    /// As [`Self::split`], by the newest rules.
-    ///
-    /// # Errors
-    /// As for [`Self::split`].
-    pub fn split_whole(&self, value: &Value) -> Result<Vec<String>, String> {
         let texts = self.split_unchecked(value)?;
         if !self.tags().is_empty() && !value.is_null() {
             let tags = self.to_json(&Vec::from_iter(texts.iter().map(|text| Some(text.as_str())))).unwrap_or_default();
@@ -332,19 +305,10 @@ impl SchemaField {
             return self.behaviour.split(value);
         }
         let value = reply::unwrap_value(value, !self.tags().is_empty());
-        match value.as_f64().filter(|_| value.is_f64() && self.rules.checks_surroundings) {
+        match value.as_f64().filter(|_| value.is_f64()) {
             Some(number) => self.behaviour.split(&self.clean_float(number)?),
             None => self.behaviour.split(&value),
         }
-    }
-
-    /// False under the older rules that a stored run may have.
-    pub fn reads_whole_values(&self) -> bool {
-        self.rules.whole_values
-    }
-
-    pub fn rules(&self) -> DataRules {
-        self.rules
     }
 
     /// Whether its values can be written in several ways, among which a [`ColumnFormat`] chooses.
@@ -406,11 +370,8 @@ impl FieldQuestion {
 
     /// What two of its canonical labels must share to be the same answer.
     pub fn key(&self, label: &str) -> String {
-        if self.field.is_free_text() && !self.field.reads_whole_values() {
-            return lenient::text_key(label);
-        }
         // A curly quote that closes nothing stands for inches, as a straight one does.
-        if self.field.is_free_text() && self.field.rules.checks_surroundings && !label.contains(['“', '„']) {
+        if self.field.is_free_text() && !label.contains(['“', '„']) {
             return self.field.behaviour.key(&label.replace('”', "\""));
         }
         self.field.behaviour.key(label)

@@ -54,16 +54,12 @@ impl Schema {
 
     /// The labels that an object gives. A value that does not fit its field, or can be read in two ways, gives none.
     pub fn read_object(&self, object: &Map<String, Value>) -> CellLabels {
-        let format = if self.reads_whole_values() { ColumnFormat::default() } else { ColumnFormat::OWN };
-        self.read_values(object, |question, text| question.read(text, format))
+        self.read_values(object, |question, text| question.read(text, ColumnFormat::default()))
     }
 
     /// The labels of an object that [`Self::to_object`] gave, as text.
     pub fn read_labels(&self, json: &str) -> CellLabels {
         let object = serde_json::from_str(json).unwrap_or_default();
-        if !self.reads_whole_values() {
-            return self.read_object(&object);
-        }
         let read = |question: &FieldQuestion, text: &str| {
             question.take_as_written(text).or_else(|| question.read(text, ColumnFormat::default()))
         };

@@ -21,7 +21,7 @@ const PYDANTIC: &str = r##"{
 }"##;
 
 fn question(name: &str) -> Arc<FieldQuestion> {
-    let stored = DataSection { schema: PYDANTIC.into(), rules: 3, ..DataSection::default() };
+    let stored = DataSection { schema: PYDANTIC.into(), ..DataSection::default() };
     Schema::from_section(&stored).unwrap().questions.into_iter().find(|question| question.field.name == name).unwrap()
 }
 
@@ -213,7 +213,7 @@ fn labels_are_read_from_the_columns_of_the_fields() {
         let path = dir.path().join("test.csv");
         let lines = String::from_iter(lines.iter().map(|line| format!("a.png;{line}\n")));
         std::fs::write(&path, format!("image;{header}\n{lines}")).unwrap();
-        let options = crate::OpenOptions { schema: PYDANTIC.to_owned(), rules: 3, ..Default::default() };
+        let options = crate::OpenOptions { schema: PYDANTIC.to_owned(), ..Default::default() };
         let mut data = crate::Dataset::open(&path, &options).unwrap();
         data.find_labels().map_err(|error| error.to_string())?;
         assert!(data.notes().iter().any(|note| note.contains("no column `stars`")));

@@ -14,9 +14,8 @@ fn photos(names: &str) -> TempDir {
     folder(&Vec::from_iter(names.split(' ').map(|name| (name, PNG))))
 }
 
-fn by_rules(path: &Path, rules: u32) -> Result<Dataset, String> {
-    Dataset::open(path, &OpenOptions { template: "What?".into(), rules, ..OpenOptions::default() })
-        .map_err(|e| e.to_string())
+fn try_open(path: &Path) -> Result<Dataset, String> {
+    Dataset::open(path, &OpenOptions { template: "What?".into(), ..OpenOptions::default() }).map_err(|e| e.to_string())
 }
 
 fn ids(data: &Dataset) -> String {
@@ -92,7 +91,6 @@ fn what_is_left_out_is_counted_by_its_reason() {
     let data = open_with_question(dir.path(), "What?");
     let rest = [(LeftOut::UnsupportedImage, 2), (LeftOut::BrokenLink, 1), (LeftOut::System, 2), (LeftOut::Hidden, 1)];
     assert_eq!((ids(&data), left_out(&data)), ("a.jpg b.jpg c.jpg".into(), rest.to_vec()));
-    assert_eq!(by_rules(dir.path(), 2).unwrap().len(), 5, "a stored run keeps its rows");
     fs::write(dir.path().join("done.csv"), "image\na.jpg\nscan\ne.jpg").unwrap();
     let account = open_with_question(dir.path(), "What?").account();
     assert!(
@@ -109,8 +107,8 @@ fn a_class_named_like_a_split_is_a_class() {
     let of = |name: &str| ids(&open_with_question(Path::new(&format!("{}{name}", dir.path().display())), "What?"));
     assert_eq!(of("#train"), "train/beaker/1.png train/test_tube/2.png");
     assert_eq!(of("/test"), "beaker/3.png test_tube/4.png train/5.png");
-    assert!(by_rules(dir.path(), 3).unwrap_err().contains("several splits (test, train)"));
-    assert!(by_rules(&dir.path().join("test"), 3).unwrap().notes()[0].contains("`train` is read as a class"));
+    assert!(try_open(dir.path()).unwrap_err().contains("several splits (test, train)"));
+    assert!(try_open(&dir.path().join("test")).unwrap().notes()[0].contains("`train` is read as a class"));
 }
 
 #[test]
@@ -146,9 +144,8 @@ fn a_coco_file_is_not_a_row() {
     let coco =
         br#"{"licenses":[],"images":[{"id":7,"file_name":"a.png"},{"id":8,"file_name":"b.png"}],"annotations":[]}"#;
     let dir = folder(&[("a.png", PNG), ("b.png", PNG), ("instances.json", coco)]);
-    assert_eq!(ids(&by_rules(dir.path(), 3).unwrap()), "a.png b.png");
-    assert!(by_rules(&dir.path().join("instances.json"), 3).unwrap_err().contains("give the folder of its images"));
-    assert_eq!(by_rules(dir.path(), 2).unwrap().len(), 1, "a stored run keeps its rows");
+    assert_eq!(ids(&try_open(dir.path()).unwrap()), "a.png b.png");
+    assert!(try_open(&dir.path().join("instances.json")).unwrap_err().contains("give the folder of its images"));
 }
 
 #[test]
@@ -156,7 +153,7 @@ fn a_table_finds_its_images_in_a_folder_beside_it_or_is_refused() {
     let dir = photos("train_images/7f.jpg train_images/8e.png test_images/7f.jpg test_images/8e.png");
     let read = |name: &str, text: &str| {
         fs::write(dir.path().join(name), text).unwrap();
-        by_rules(&dir.path().join(name), 3)
+        try_open(&dir.path().join(name))
     };
     for table in ["id,label\n7f,elm\n8e,oak", "image_id,label\n7f.jpg,elm\n8e.png,oak", "image,label\n7f,elm\n8e,oak"] {
         let data = read("train.csv", table).unwrap();
@@ -184,9 +181,8 @@ fn stray_spaces_in_a_table_do_not_change_its_rows() {
 #[test]
 fn a_broken_image_column_is_not_replaced_by_a_guess() {
     let dir = folder(&[("raw.png", PNG), ("rows.csv", b"image,source\ncrop.png,raw.png")]);
-    let error = by_rules(&dir.path().join("rows.csv"), 3).unwrap_err();
+    let error = try_open(&dir.path().join("rows.csv")).unwrap_err();
     assert!(error.contains("crop.png does not exist") && error.contains("to use column `source` instead"), "{error}");
-    assert_eq!(by_rules(&dir.path().join("rows.csv"), 2).unwrap().len(), 1, "a stored run keeps its rows");
 }
 
 #[test]
@@ -194,10 +190,10 @@ fn links_in_the_data_folder_are_followed() {
     let store = photos("a.png");
     let dir = folder(&[("rows.csv", b"image\npictures/a.png")]);
     symlink(store.path(), dir.path().join("pictures")).unwrap();
-    assert_eq!(by_rules(&dir.path().join("rows.csv"), 3).unwrap().len(), 1);
+    assert_eq!(try_open(&dir.path().join("rows.csv")).unwrap().len(), 1);
     let farm = folder(&[]);
     symlink(store.path().join("a.png"), farm.path().join("b.png")).unwrap();
-    assert_eq!(ids(&by_rules(farm.path(), 3).unwrap()), "b.png");
+    assert_eq!(ids(&try_open(farm.path()).unwrap()), "b.png");
 }
 
 #[test]
@@ -212,7 +208,7 @@ fn dots_in_an_archives_names_join_only_the_files_of_one_sample() {
             archive.append_data(&mut header, name, bytes).unwrap();
         }
         archive.finish().unwrap();
-        let data = by_rules(file.path(), 3).unwrap();
+        let data = try_open(file.path()).unwrap();
         Vec::from_iter(data.records().iter().map(|r| format!("{}:{}", r.id.as_ref().unwrap(), r.images.len())))
             .join(" ")
     };

@@ -13,8 +13,7 @@ pub fn open(path: &str, section: &DataSection) -> Result<Dataset, DataError> {
 /// The same for a command that needs this many bytes for each cell of a schema.
 pub fn open_within_memory(path: &str, section: &DataSection, cell_bytes: u64) -> Result<Dataset, DataError> {
     quorum_data::progress::report_to(quorum_cluster::logging::notify);
-    // A stored run must open as it did.
-    let is_limited = !section.schema.is_empty() && section.behaviours().whole_values;
-    let memory = is_limited.then(quorum_cluster::os::memory_ceiling);
+    let has_cells = !section.schema.is_empty();
+    let memory = has_cells.then(quorum_cluster::os::memory_ceiling);
     Dataset::open(Path::new(path), &OpenOptions { memory, cell_bytes, ..OpenOptions::from(section).lazy() })
 }

@@ -26,21 +26,13 @@ impl<'a> FieldTable<'a> {
     pub fn read(source: &str, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
         let path = locate(source)?;
         let values = FieldValues::read(path, schema).map_err(|error| error.to_string())?;
-        if schema.fields.iter().all(|field| field.rules().reads_tool_output) {
-            Self::match_tool_output(values, path, schema, data)
-        } else {
-            Self::match_usual_keys(values, path, schema, data)
-        }
+        Self::match_tool_output(values, path, schema, data)
     }
 
-    /// As [`Self::read`], for a person's table, which is read by the newest rules.
-    pub(crate) fn read_whole(source: &str, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
+    /// As [`Self::read`], for a person's table, which has the usual keys.
+    pub(crate) fn read_known(source: &str, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
         let path = locate(source)?;
-        let values = FieldValues::read_whole(path, schema).map_err(|error| error.to_string())?;
-        Self::match_usual_keys(values, path, schema, data)
-    }
-
-    fn match_usual_keys(values: FieldValues, path: &Path, schema: &Schema, data: &'a Dataset) -> Result<Self, String> {
+        let values = FieldValues::read(path, schema).map_err(|error| error.to_string())?;
         require_fields(&values, schema)?;
         let mut keys = read_keys(path)?;
         if schema.has_field("id") {

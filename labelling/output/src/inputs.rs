@@ -9,6 +9,7 @@ use quorum_data::{Limits, decode};
 use quorum_store::record::skipped;
 use quorum_store::rundir::reviewed::REVIEW;
 use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
+use quorum_store::upgrade::LOADER;
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Read;
@@ -50,7 +51,7 @@ impl Inputs {
     pub fn run(self, dir: &Path) -> Self {
         let inputs = self.files(entries(dir).filter(|path| is_of_a_run(path)));
         // The command itself reports a run that cannot be read.
-        match quorum_core::config::load_resolved(&dir.join(CONFIG), &[]) {
+        match LOADER.load_resolved(&dir.join(CONFIG), &[]) {
             Ok(config) => inputs.config(&config),
             Err(_) => inputs,
         }

@@ -59,10 +59,8 @@ fn read_stamp(path: &Path) -> Option<(u64, SystemTime)> {
 impl DocumentCache {
     pub fn locate(request: &PageRequest) -> io::Result<Self> {
         let root = quorum_data::pages::locate_cache().ok_or_else(|| io::Error::other("there is no home directory"))?;
-        // The limit and the checks decide which pages are refused.
-        let checks = if request.is_strict { "strict" } else { "lenient" };
-        let fonts = if request.renders_more { "installed" } else { "bundled" };
-        let renderer = format!("{RENDERER_VERSION}-{}-{checks}-{fonts}", request.max_pixels);
+        // The limit decides which pages are refused.
+        let renderer = format!("{RENDERER_VERSION}-{}", request.max_pixels);
         Ok(Self { dir: std::path::absolute(root)?.join("pages").join(renderer).join(request.hash) })
     }
 

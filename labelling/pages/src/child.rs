@@ -23,12 +23,8 @@ fn run(job: &str) -> io::Result<()> {
     io::stdin().read_to_end(&mut bytes)?;
     renew_limits();
     let opened = match DocumentFormat::detect(&bytes) {
-        Some(DocumentFormat::Pdf) => {
-            pdf::open(bytes).map(|file| render_pages(&job, pdf::PdfPages::new(&file, job.is_strict, job.renders_more)))
-        }
-        Some(DocumentFormat::Tiff) => {
-            tiff::TiffPages::open(&bytes, job.renders_more).map(|pages| render_pages(&job, pages))
-        }
+        Some(DocumentFormat::Pdf) => pdf::open(bytes).map(|file| render_pages(&job, pdf::PdfPages::new(&file))),
+        Some(DocumentFormat::Tiff) => tiff::TiffPages::open(&bytes).map(|pages| render_pages(&job, pages)),
         Some(DocumentFormat::Heic) => Ok(render_pages(&job, heic::Photograph(&bytes))),
         None => Err("it is no PDF, TIFF or HEIC file; was it downloaded completely?".to_owned()),
     };

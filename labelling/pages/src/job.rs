@@ -18,8 +18,6 @@ pub(crate) struct Job {
     pub selection: PageSelection,
     pub max_pages: u32,
     pub max_pixels: u64,
-    pub is_strict: bool,
-    pub renders_more: bool,
     pub task: Task,
 }
 
@@ -38,8 +36,6 @@ impl Job {
             selection: request.selection.clone(),
             max_pages: request.max_pages,
             max_pixels: request.max_pixels,
-            is_strict: request.is_strict,
-            renders_more: request.renders_more,
             task,
         })
     }

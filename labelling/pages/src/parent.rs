@@ -102,7 +102,6 @@ pub fn read_look(image: &ImageBytes, max_pixels: u64) -> Option<String> {
     job.cache.read_look().filter(|look| !look.is_empty())
 }
 
-/// A job whose result is the same under all rules.
 fn make_reading_job(document: &ImageBytes, page: u32, max_pixels: u64, task: Task) -> io::Result<Job> {
     let request = PageRequest {
         bytes: &[],
@@ -110,8 +109,6 @@ fn make_reading_job(document: &ImageBytes, page: u32, max_pixels: u64, task: Tas
         selection: &PageSelection::only(page),
         max_pages: 1,
         max_pixels,
-        is_strict: true,
-        renders_more: true,
     };
     Job::new(&request, task)
 }

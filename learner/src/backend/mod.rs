@@ -127,9 +127,4 @@ impl Context<'_> {
         }
         Ok(source)
     }
-
-    /// Digests of the configurations that a checkpoint may have: the current one, and those from before each extension.
-    fn config_digests(&self) -> Vec<String> {
-        self.config.generations().iter().map(quorum_core::config::digest).collect()
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::{Backend, Context, Saved, Teacher};
 use crate::batch::{Packs, Part};
-use crate::checkpoint::{self, Contents, Loaded, Origin, sharded};
+use crate::checkpoint::{self, Contents, Loaded, sharded};
 use crate::error::LearnerError;
 use crate::learner::RETRY_TIMEOUT;
 use crate::metrics;
@@ -111,8 +111,8 @@ impl Backend for Native {
         let owned = self.zero.owned();
         self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine_error(e))?;
 
-        let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
-        let loaded = checkpoint::load_newest(cx.run_dir, candidates, cx.parts, origin, &owned, cx.group)?;
+        let run_id = &cx.connection.session.reply.run_id;
+        let loaded = checkpoint::load_newest(cx.run_dir, candidates, cx.parts, run_id, &owned, cx.group)?;
         let Some(Loaded { state, weights, teacher, m, v }) = loaded else {
             self.weights = Arc::new(load_start_weights(&cx)?);
             self.restore_teachers(&cx, 0, None)?;

@@ -1,7 +1,7 @@
 //! Checkpoints of format 2, the torch backend's: f32 weights as safetensors shards, which `export` reads without
 //! Python, and Adam's moments as files of `torch.distributed.checkpoint`. Any number of ranks can load them.
 
-use super::{Metadata, Origin, State, load_first_usable};
+use super::{Metadata, State, check_origin, load_first_usable};
 use crate::error::LearnerError;
 use crate::group::Group;
 use crate::share::balance;
@@ -18,13 +18,13 @@ pub(crate) const TEACHER: &str = "teacher";
 pub(crate) fn find_newest(
     run_dir: &Path,
     candidates: &[CheckpointRef],
-    origin: Origin<'_>,
+    run_id: &str,
     group: &mut Group,
 ) -> Result<Option<(PathBuf, State)>, LearnerError> {
     let share = group.share();
     load_first_usable(candidates, group, |checkpoint| {
         let Metadata { dir, manifest, state } = Metadata::read(run_dir, checkpoint, FORMAT)?;
-        origin.check(&dir, &state)?;
+        check_origin(&dir, &state, run_id)?;
 
         let sizes: Vec<usize> = manifest.files.values().map(|file| file.bytes as usize).collect();
         let mut own_files = Vec::new();

@@ -50,7 +50,6 @@ const fn family(model_type: &'static str, activation: Activation, patch_size: us
             defaults,
         }),
         gguf: None,
-        forbids_special_tokens: false,
         arithmetic: Arithmetic::Cpu,
     }
 }

@@ -15,7 +15,6 @@ pub(super) static FAMILY: Family = Family {
     decoder: Decoder { prefix: "language_model.model.", ..qwen2::FAMILY.decoder },
     tower: Some(tower(describe::<true>)),
     gguf: None,
-    forbids_special_tokens: true,
     arithmetic: Arithmetic::Everywhere,
 };
 

@@ -23,7 +23,7 @@ pub(super) static GEMMA3: Family = family("gemma3", gemma("language_model.model.
 pub(super) static GEMMA4: Family = family("gemma4", gemma("model.language_model.", 262_144), None);
 
 const fn family(model_type: &'static str, decoder: Decoder, tower: Option<Tower>) -> Family {
-    Family { model_type, decoder, tower, gguf: None, forbids_special_tokens: false, arithmetic: Arithmetic::Library }
+    Family { model_type, decoder, tower, gguf: None, arithmetic: Arithmetic::Library }
 }
 
 /// Besides the vocabulary and the positions, its sizes serve only the memory estimate.

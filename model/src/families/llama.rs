@@ -29,6 +29,5 @@ pub(super) static FAMILY: Family = Family {
         off: &["attention_bias", "mlp_bias"],
         says_head_dim: true,
     }),
-    forbids_special_tokens: true,
     arithmetic: Arithmetic::Everywhere,
 };

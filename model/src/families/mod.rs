@@ -58,8 +58,6 @@ pub struct Family {
     pub tower: Option<Tower>,
     /// `None` where llama.cpp has no files that map one to one.
     pub gguf: Option<Gguf>,
-    /// Whether answers exclude every special token under `data.rules` 1 to 5. A new family sets it to false.
-    pub forbids_special_tokens: bool,
     pub arithmetic: Arithmetic,
 }
 

@@ -22,6 +22,5 @@ pub(super) static FAMILY: Family = Family {
         off: &["use_sliding_window"],
         says_head_dim: false,
     }),
-    forbids_special_tokens: false,
     arithmetic: Arithmetic::Everywhere,
 };

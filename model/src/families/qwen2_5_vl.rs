@@ -21,6 +21,5 @@ pub(super) static FAMILY: Family = Family {
         defaults: TowerDefaults { width: 3584, intermediate_size: 3420, ..TowerDefaults::QWEN2_VL },
     }),
     gguf: None,
-    forbids_special_tokens: false,
     arithmetic: Arithmetic::Everywhere,
 };

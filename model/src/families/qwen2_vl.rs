@@ -49,6 +49,5 @@ pub(super) static FAMILY: Family = Family {
         defaults: TowerDefaults::QWEN2_VL,
     }),
     gguf: None,
-    forbids_special_tokens: false,
     arithmetic: Arithmetic::Everywhere,
 };

@@ -19,7 +19,6 @@ pub(super) static FAMILY: Family = Family {
     },
     tower: Some(TOWER),
     gguf: None,
-    forbids_special_tokens: false,
     arithmetic: Arithmetic::Cpu,
 };
 

@@ -43,7 +43,6 @@ const fn family(model_type: &'static str) -> Family {
             defaults,
         }),
         gguf: None,
-        forbids_special_tokens: true,
         arithmetic: Arithmetic::Everywhere,
     }
 }

@@ -14,10 +14,10 @@ const STAND_IN: &str = "¿?";
 
 impl Processor {
     /// The same processor, which forbids only control tokens, and keeps markup in responses.
-    pub(crate) fn with_own_markup(mut self) -> Result<Self, ModelError> {
+    pub(crate) fn with_template_controls(mut self) -> Result<Self, ModelError> {
         if !self.is_contrastive() {
             self.tokenizer.end_turns_with(&self.write_end_of_turn().unwrap_or_default());
-            self.tokenizer.allow_markup(&self.write_frames())?;
+            self.tokenizer.forbid_controls(&self.write_frames())?;
         }
         Ok(self)
     }

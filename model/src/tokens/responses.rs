@@ -1,5 +1,4 @@
-//! Encodes and decodes responses. Until markup is allowed, they are treated as `data.rules` 1 to 5 treat them: a
-//! response's text has no special tokens, and any spelling of one in a label becomes that token.
+//! Encodes and decodes responses. A response keeps the model's own markup, and has no control tokens.
 
 use super::{TextTokenizer, literal, roles};
 use crate::error::ModelError;
@@ -16,7 +15,7 @@ pub struct SpannedTokens {
 
 impl TextTokenizer {
     /// Forbids only the tokens with a known role, and the special ones in `frames` that do not mark a thought.
-    pub(crate) fn allow_markup(&mut self, frames: &str) -> Result<(), ModelError> {
+    pub(crate) fn forbid_controls(&mut self, frames: &str) -> Result<(), ModelError> {
         let added = self.inner.get_added_tokens_decoder();
         let controls = added.iter().filter(|(_, token)| roles::is_control(token, frames));
         let mut forbidden = self.forbidden_by_role.clone();
@@ -25,7 +24,6 @@ impl TextTokenizer {
         forbidden.sort_unstable();
         forbidden.dedup();
         self.forbidden = forbidden;
-        self.keeps_markup = true;
         self.declare_controls_special()
     }
 
@@ -72,13 +70,10 @@ impl TextTokenizer {
 
     pub(crate) fn decode_response(&self, ids: &[u32]) -> Result<String, ModelError> {
         let content = Vec::from_iter(ids.iter().copied().filter(|&id| !self.is_control(id)));
-        self.decode(&content, !self.keeps_markup)
+        self.decode(&content, false)
     }
 
     pub(crate) fn encode_response(&self, text: &str) -> Result<Vec<u32>, ModelError> {
-        if !self.keeps_markup {
-            return self.encode(text);
-        }
         let spelled = self.specials.iter().filter(|(id, token)| self.is_control(*id) && text.contains(&token.content));
         let spellings = Vec::from_iter(spelled.map(|(_, token)| token.content.clone()));
         self.check_response(match literal::shield(&text.into(), &spellings)? {
@@ -88,7 +83,7 @@ impl TextTokenizer {
     }
 
     pub(crate) fn encode_plain_response(&self, text: &str) -> Result<SpannedTokens, ModelError> {
-        let is_literal = self.keeps_markup && self.specials.iter().any(|(_, token)| text.contains(&token.content));
+        let is_literal = self.specials.iter().any(|(_, token)| text.contains(&token.content));
         let tokenizer = if is_literal { &self.make_literal_encoder()?.tokenizer } else { &*self.inner };
         let encoding = tokenizer.encode(text, false).map_err(|error| ModelError::Tokenizer(error.to_string()))?;
         let ranges = encoding.get_offsets().iter().map(|&(start, end)| start..end).collect();

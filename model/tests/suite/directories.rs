@@ -143,18 +143,16 @@ fn broken_links_and_wrapped_names_are_named_as_the_cause() {
 
 #[test]
 fn an_adapter_in_a_sub_folder_is_never_ignored() {
-    let with = |inner: &str, rules| {
+    let with = |inner: &str| {
         let dir = copy("qwen2_text");
-        let mut config = quorum_core::RunConfig::default();
-        config.data.rules = rules;
+        let config = quorum_core::RunConfig::default();
         std::fs::create_dir_all(dir.path().join(inner)).unwrap();
         std::fs::write(dir.path().join(inner).join("adapter_config.json"), "{}").unwrap();
         let model = Checkpoint::open(dir.path()).unwrap().configured(&config);
         model.map(|model| model.notes().join("|")).map_err(|error| error.to_string())
     };
-    assert_mentions(&with("peft/default", 3).unwrap_err(), &["peft/default", "merge_and_unload"]);
-    assert_mentions(&with("peft", 2).unwrap(), &["adapter in peft is not applied"]);
-    assert_mentions(&with("checkpoint-40", 3).unwrap(), &["adapter in checkpoint-40 is not applied"]);
+    assert_mentions(&with("peft/default").unwrap_err(), &["peft/default", "merge_and_unload"]);
+    assert_mentions(&with("checkpoint-40").unwrap(), &["adapter in checkpoint-40 is not applied"]);
 }
 
 #[test]

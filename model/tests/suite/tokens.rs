@@ -33,29 +33,22 @@ fn each_family_has_its_stop_and_forbidden_tokens() {
 
 #[test]
 fn a_run_forbids_the_marks_of_turns_and_images_but_no_markup() {
-    let configure = |files: &Files, rules: u32| {
-        let mut config = quorum_core::RunConfig::default();
-        config.data.rules = rules;
-        Checkpoint::from_files(files).unwrap().configured(&config).unwrap().processor
-    };
-    for (family, markup) in [("smolvlm", vec![3]), ("internvl", vec![]), ("qwen2_5_vl", vec![])] {
-        let mut expected = configure(&files(family), 5).forbidden_tokens();
-        expected.retain(|id| !markup.contains(id));
-        assert_eq!(configure(&files(family), 6).forbidden_tokens(), expected, "{family}");
-    }
+    let config = quorum_core::RunConfig::default();
+    let configure = |files: &Files| Checkpoint::from_files(files).unwrap().configured(&config).unwrap().processor;
+    assert!(!configure(&files("smolvlm")).forbidden_tokens().contains(&3), "markup");
     for (listed, stop) in [(json!([504]), [504, 506]), (json!([504, 506]), [506, 504])] {
         let mut files = files("qwen2_5_vl");
         let mut names: Value = serde_json::from_slice(&files["tokenizer_config.json"]).unwrap();
         names["eos_token"] = "<|endoftext|>".into();
         put(&mut files, "tokenizer_config.json", &names);
         put(&mut files, "generation_config.json", &json!({"eos_token_id": listed}));
-        assert_eq!(configure(&files, 6).stop_tokens(), stop);
+        assert_eq!(configure(&files).stop_tokens(), stop);
     }
     let mut undeclared = files("llama_text");
     let mut tokenizer: Value = serde_json::from_slice(&undeclared["tokenizer.json"]).unwrap();
     tokenizer["added_tokens"][2]["special"] = false.into();
     put(&mut undeclared, "tokenizer.json", &tokenizer);
-    let processor = configure(&undeclared, 6);
+    let processor = configure(&undeclared);
     let ids = [processor.encode_response("a<|im_end|>b").unwrap(), vec![2]].concat();
     assert_eq!(processor.decode_response(&ids).unwrap(), "a<|im_end|>b");
     assert_eq!(processor.encode_text("<|im_end|>").unwrap(), [2]);
@@ -65,7 +58,7 @@ fn a_run_forbids_the_marks_of_turns_and_images_but_no_markup() {
         let tokenizer = String::from_utf8_lossy(&files["tokenizer.json"]).replace("<repo_name>", token);
         files.insert("tokenizer.json".into(), tokenizer.into_bytes());
         files.insert("chat_template.jinja".into(), format!("{{{{ messages[0]['content'] }}}}{token}").into_bytes());
-        let processor = configure(&files, 6);
+        let processor = configure(&files);
         assert_eq!(processor.forbidden_tokens().contains(&3), is_forbidden, "{token}");
         let ids = processor.encode_response(token).unwrap();
         assert_eq!(ids == [3], !is_forbidden);

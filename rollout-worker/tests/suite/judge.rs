@@ -79,7 +79,6 @@ fn only_what_is_rewarded_is_judged() {
     for (kind, set) in [
         (v1::Purpose::EvalSampled, &[][..]),
         (v1::Purpose::Blind, &[]),
-        (v1::Purpose::Anchor, &[]),
         (v1::Purpose::Teach, &[]),
         (v1::Purpose::Train, &["rollout.reward=soft"]),
         // Three tokens are too few for a boxed answer.

@@ -75,9 +75,8 @@ fn greedy(mut command: std::process::Command) -> Value {
 }
 
 #[test]
-fn an_options_text_is_right_except_by_the_rules_of_stored_runs() {
+fn an_options_text_is_right() {
     assert_eq!(greedy(options("assets/model", &[])), 1.0);
-    assert_eq!(greedy(options("assets/model", &["--set=vote.rules=1"])), 0.0);
 }
 
 #[test]
@@ -89,13 +88,9 @@ fn a_thought_that_the_template_opens_hides_the_answer() {
     }
     std::fs::copy(root.join("tests/fixtures/answers/thinking.json"), model.path().join("chat_template.json")).unwrap();
     let scratch = tempfile::tempdir().unwrap();
-    let unanswered = |rules: &str| {
-        let to = scratch.path().join(rules);
-        greedy(options(model.path().to_str().unwrap(), &["--set", rules, "--to", to.to_str().unwrap()]));
-        std::fs::read_to_string(to).unwrap().matches("\"greedy_answer\":null").count()
-    };
-    assert_eq!(unanswered("vote.rules=2"), 5);
-    assert!(unanswered("vote.rules=1") < 5);
+    let to = scratch.path().join("answers");
+    greedy(options(model.path().to_str().unwrap(), &["--to", to.to_str().unwrap()]));
+    assert_eq!(std::fs::read_to_string(to).unwrap().matches("\"greedy_answer\":null").count(), 5);
 }
 
 #[test]

@@ -241,24 +241,6 @@ fn runs_with_every_other_reward_end_with_the_same_bits() {
 }
 
 #[test]
-fn anchors_change_no_weight_and_are_counted_alike_whoever_is_killed() {
-    anchored(&["rollout.max_lag=1", "rollout.group_size=8", "rollout.temperature=0.3"]);
-    anchored(&["objective.kind=imitation", "objective.beta=0", "teacher.samples=8", "teacher.temperature=0.3"]);
-}
-
-fn anchored(set: &[&str]) {
-    let mut anchored = survives(&[set, &["rollout.anchor_share=1"]].concat());
-    let dir = tempfile::tempdir().expect("a scratch directory");
-    let run = dir.path().join("run");
-    let plain = step_metrics(&end_state(&Cluster::fresh(&run, 1, &tiny(set)).finish(LIMIT), &run).1);
-    for step in anchored.iter_mut().skip(1).filter_map(Value::as_object_mut) {
-        assert!(step.shift_remove("anchor_groups").is_some());
-        assert!(step.shift_remove("anchor_kept_ratio").is_some());
-    }
-    assert_eq!(anchored, plain);
-}
-
-#[test]
 fn a_run_that_doubts_its_votes_learns_otherwise_and_ends_with_the_same_bits() {
     // No checkpoint before the kills: every step is replayed, with its blind votes.
     let set =

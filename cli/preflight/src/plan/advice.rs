@@ -3,11 +3,12 @@
 use super::time::{Job, Seconds, TimePlan, about};
 use crate::prepare::RunRequest;
 use crate::prepare::known::find_reviewed_run;
-use quorum_core::config::{self, ObjectiveKind, RunConfig};
+use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::fusion::voter;
 use quorum_core::pool::MIN_ROWS;
 use quorum_core::shell;
 use quorum_store::rundir::CONFIG;
+use quorum_store::upgrade::LOADER;
 use std::collections::HashMap;
 
 const DAY: f64 = 86_400.0;
@@ -40,7 +41,7 @@ impl Recommendation {
     /// How to train the `model` on the labels of the last run among `known_labels`, if that had other voters.
     pub fn for_corrected_labels(known_labels: &[String], model: &str) -> Option<Self> {
         let run = known_labels.iter().rev().find_map(|source| find_reviewed_run(source))?;
-        let config = config::load_resolved(&run.join(CONFIG), &[]).ok()?;
+        let config = LOADER.load_resolved(&run.join(CONFIG), &[]).ok()?;
         let mut voters = Vec::from_iter(config.teacher.voters.iter().map(|source| shorten_source(source)));
         let student = shorten_source(model);
         voters.retain(|source| strip_revision(source) != strip_revision(&student));
@@ -66,7 +67,7 @@ impl Recommendation {
         if !self.voters.is_empty() {
             set.push(format!("teacher.voters={}", serde_json::json!(self.voters)));
         }
-        config::load(request.config.as_deref(), &set).ok()
+        LOADER.load(request.config.as_deref(), &set).ok()
     }
 }
 
@@ -116,7 +117,7 @@ impl Job<'_> {
         let estimate = |config: &RunConfig, least: f64| on_cpus.then(|| self.quick_time(config, least)).flatten();
         let own_time = |least: f64| own.map(|time| time.seconds).or_else(|| estimate(config, least));
         let time_of = |other: &Recommendation| estimate(&other.load_config(request)?, 0.0);
-        let examined = config::examine(request.config.as_deref(), &request.set);
+        let examined = LOADER.examine(request.config.as_deref(), &request.set);
         let is_default =
             request.config.is_none() && examined.recipe.is_none() && !request.set.iter().any(|set| names_recipe(set));
 

@@ -1,6 +1,5 @@
 //! Counts a run's prompts, samples, tokens, gradient batches, epochs and leases. Sizes need not divide evenly. Pure.
 
-use quorum_core::anchor::Anchors;
 use quorum_core::config::RunConfig;
 use quorum_core::drift::DriftSchedule;
 use serde::Serialize;
@@ -62,8 +61,7 @@ pub fn batch(c: &RunConfig, train: u64, test: u64) -> Amounts {
         optimizer_steps: c.run.steps * parts,
         epochs: if train == 0 { 0.0 } else { (c.run.steps * prompts) as f64 / train as f64 },
         training_leases: if supervised { 0 } else { c.run.steps * prompts },
-        anchor_leases: Anchors::from_config(c, train as usize).count_in_run(c.run.steps)
-            + DriftSchedule::from_config(c, train as usize).count_leases(),
+        anchor_leases: DriftSchedule::from_config(c, train as usize).count_leases(),
         teacher_leases: generation_sizes.iter().sum(),
         most_taught: generation_sizes.iter().copied().max().unwrap_or(0),
         evaluation_leases: evaluations * 3 * test,

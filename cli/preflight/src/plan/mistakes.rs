@@ -12,6 +12,7 @@ use quorum_core::config::{self, Examined, RunConfig};
 use quorum_hub::{self as hub, Backends, Part};
 use quorum_model::{Arithmetic, Checkpoint, ModelConfig};
 use quorum_store::mirror;
+use quorum_store::upgrade::LOADER;
 use std::path::Path;
 
 /// Bytes of weights sampled for non-finite values. A real run checks them all.
@@ -19,7 +20,7 @@ const SAMPLED: u64 = 4 << 30;
 
 /// Checks configuration, files and addresses, and fills `plan.mistakes` and `plan.notes`.
 pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> LoadedInputs {
-    let Examined { config, recipe, mistakes, notes, .. } = config::examine(request.config.as_deref(), &request.set);
+    let Examined { config, recipe, mistakes, notes, .. } = LOADER.examine(request.config.as_deref(), &request.set);
     plan.mistakes.extend(mistakes);
     plan.notes.extend(recipe.map(config::preset_message));
     plan.notes.extend(notes);

@@ -196,7 +196,7 @@ fn attach_reward_labels(config: &RunConfig, train: &mut Dataset) -> Result<(), P
 /// records, so that nothing that is trained on can depend on them.
 pub(super) fn read_audit_labels(config: &RunConfig, train: &Dataset) -> Result<HashMap<u64, String>, DataError> {
     let data = &config.data;
-    if data.train_labels.is_empty() || config.rewards_by_labels() || !data.behaviours().audits {
+    if data.train_labels.is_empty() || config.rewards_by_labels() {
         return Ok(HashMap::new());
     }
     let mut labelled = train.clone();

@@ -4,6 +4,7 @@ use super::request::RunRequest;
 use quorum_core::config::{self, DataSection, exported, sources};
 use quorum_data::template::Template;
 use quorum_data::{Dataset, ImageCheck, OpenOptions, without_images};
+use quorum_store::upgrade::LOADER;
 
 /// The keys of a task, with the values of a model that has none.
 const TASK: [(&str, &str); 5] = [
@@ -16,7 +17,7 @@ const TASK: [(&str, &str); 5] = [
 
 /// The settings that undo the task of the request's model, if the user or their data asks something else.
 pub(super) fn list_resets(request: &RunRequest) -> Vec<String> {
-    let asked = config::examine(request.config.as_deref(), &request.set).config;
+    let asked = LOADER.examine(request.config.as_deref(), &request.set).config;
     if !exported::has_settings(&sources::expand_home(&asked.model.path)) {
         return Vec::new();
     }

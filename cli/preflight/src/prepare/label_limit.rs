@@ -18,7 +18,7 @@ const MARGIN_PERCENT: usize = 25;
 fn may_raise_limit(inputs: &RunInputs) -> bool {
     let Some(implied) = inputs.schema().map(|schema| schema.max_object_tokens()) else { return false };
     let is_implied = inputs.config.rollout.max_new_tokens as usize == fit_limit(implied, inputs.positions());
-    is_implied && inputs.supervised() && inputs.config.data.behaviours().fits_limit_to_labels
+    is_implied && inputs.supervised()
 }
 
 /// The tokens that the model's context leaves after the longest prompt.

@@ -5,6 +5,7 @@ use super::request::RunRequest;
 use super::unusual;
 use quorum_core::config::{self, GroundTruth, RunConfig};
 use quorum_core::reward::RewardFunction;
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 
 /// The recipes that also change how answers are read and images are shown.
@@ -28,7 +29,7 @@ pub(super) fn collect_notes(
     unusual_settings: Vec<String>,
 ) -> Vec<String> {
     let config = &inputs.config;
-    let examined = config::examine(request.config.as_deref(), &request.set);
+    let examined = LOADER.examine(request.config.as_deref(), &request.set);
     let preset = examined.recipe;
     // A probe reads a copy of the data, and is given its preset only if that fits the original.
     let misplaced = preset.filter(|_| inputs.sample_only.is_none()).and_then(|name| unusual::misplaced(name, config));

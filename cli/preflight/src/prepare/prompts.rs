@@ -32,7 +32,7 @@ const SIGNS: [&str; 15] = [
 /// Refuses a template that replaces the data's questions, if it reads as an addition to them.
 pub(crate) fn check_template(request: &RunRequest, config: &RunConfig, data: &Dataset) -> Result<(), String> {
     let Some(column) = data.replaced_column() else { return Ok(()) };
-    if request.has_fixed_question || !config.data.behaviours().foreign_prompts {
+    if request.has_fixed_question {
         return Ok(());
     }
     let text = Template::fixed_text(&config.data.template).to_lowercase();

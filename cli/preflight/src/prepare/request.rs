@@ -9,6 +9,7 @@ use quorum_core::fusion::voter::endpoint;
 use quorum_core::reward::RewardFunction;
 use quorum_hub::{self as hub, bundled};
 use quorum_store::rundir::{CONFIG, RunDir};
+use quorum_store::upgrade::{self, LOADER};
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -44,43 +45,30 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
         }
     }
     let mut config = match (&request.config, &stored) {
-        (None, Some(stored)) => config::load_resolved(stored, &request.set)?,
+        (None, Some(stored)) => LOADER.load_resolved(stored, &request.set)?,
         (file, Some(stored)) => {
             let set = [list_kept_settings(stored, request), export_task::list_resets(request), request.set.clone()];
-            config::load(file.as_deref(), &set.concat())?
+            LOADER.load(file.as_deref(), &set.concat())?
         }
         (file, None) => {
-            config::load(file.as_deref(), &[export_task::list_resets(request), request.set.clone()].concat())?
+            LOADER.load(file.as_deref(), &[export_task::list_resets(request), request.set.clone()].concat())?
         }
     };
     if let Some(stored) = &stored
         && hub::needs_fetching(&mut config)
     {
-        hub::keep(&mut config, config::load_resolved(stored, &[])?);
+        hub::keep(&mut config, LOADER.load_resolved(stored, &[])?);
     }
     let mut config = with_resolved_paths(config, request);
     teacher_run::include_review(&mut config)?;
     Ok(config)
 }
 
-/// The values that a run began with, of the keys whose defaults depend on the release or on the data.
+/// The values that a run began with, of the keys whose defaults may differ now.
 fn list_kept_settings(stored: &Path, request: &RunRequest) -> Vec<String> {
-    let Ok(then) = config::load_resolved(stored, &[]) else { return Vec::new() };
+    let Ok(then) = LOADER.load_resolved(stored, &[]) else { return Vec::new() };
     let given = config::list_given_keys(request.config.as_deref(), &request.set);
-    let mut kept = Vec::new();
-    if !given.contains("sentinel.on_trip") {
-        kept.push(format!("sentinel.on_trip={}", serde_json::json!(then.sentinel.on_trip)));
-    }
-    // These are what the recipes that voters have implied differ in.
-    if then.teacher.has_voters() && !given.contains("recipe") {
-        if !given.contains("replay.share") {
-            kept.push(format!("replay.share={}", then.replay.share));
-        }
-        if !given.contains("run.epochs") && !given.contains("run.steps") {
-            kept.push(format!("run.steps={}", then.run.steps));
-        }
-    }
-    kept
+    upgrade::list_kept_settings(&then, &given)
 }
 
 /// Fills in the run directory and makes paths absolute. Hub names are unchanged.

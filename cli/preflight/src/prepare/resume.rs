@@ -9,6 +9,7 @@ use crate::prepare::{PrepareError, RunRequest, file_of};
 use quorum_core::config::{self, RunConfig};
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
+use quorum_store::upgrade::LOADER;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -138,21 +139,18 @@ pub(super) fn refuse_unusable_settings(
     request: &RunRequest,
     now: &RunConfig,
 ) -> Result<(), PrepareError> {
-    let then = config::from_toml(&stored.config, "the ledger")?;
+    let then = LOADER.parse_resolved(&stored.config, "the ledger")?;
     // The same command may be repeated in a folder that has moved.
     let has_moved = |source: &String| {
         let file = Path::new(file_of(source));
         file.is_absolute() && !file.exists()
     };
     let known_labels = &then.teacher.known_labels;
-    let preset = config::examine(request.config.as_deref(), &request.set).recipe.unwrap_or_default();
+    let preset = LOADER.examine(request.config.as_deref(), &request.set).recipe.unwrap_or_default();
     let differences = [
         ("preset", stored.meta.get(PRESET).is_some_and(|then| then != preset)),
         ("teacher.known_labels", now.teacher.known_labels != *known_labels && !known_labels.iter().any(has_moved)),
         ("teacher.run", now.teacher.run != then.teacher.run && !has_moved(&then.teacher.run)),
-        ("data.rules", now.data.rules > then.data.rules),
-        ("vote.rules", now.vote.rules > then.vote.rules),
-        ("pool.rules", now.pool.rules > then.pool.rules),
     ];
     let is_given = |key: &str| request.set.iter().any(|setting| setting.split('=').next().map(str::trim) == Some(key));
     match differences.into_iter().find(|(key, differs)| *differs && is_given(key)) {
@@ -168,19 +166,18 @@ pub(super) fn refuse_unusable_settings(
 /// The configuration to resume with: as given, or fitted to the data as at the start.
 /// Fails with the relevant keys that differ.
 pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<RunConfig, PrepareError> {
-    let mut then = config::from_toml(&stored.config, "the ledger")?;
-    // A run that began before labels could be lists keeps its records.
+    let mut then = LOADER.parse_resolved(&stored.config, "the ledger")?;
+    // A run keeps the form of its labels, and what it took from its chat template.
     now.data.answer_lists &= then.data.answer_lists;
-    // A run also keeps the rules that it began with, and what it took from its chat template.
-    quorum_core::config::keep_stored_versions(&mut now, &then);
     now.vote.open_thought = then.vote.open_thought;
+    // The start model's votes cannot be taken later.
+    now.sentinel.drift &= then.sentinel.drift;
     if stored.is_sample_only() {
         then.train.lora.clone_from(&now.train.lora);
     }
     if stored.meta.get(REQUESTED_PIXELS) == Some(&now.data.max_pixels.to_string()) {
         now.data.max_pixels = then.data.max_pixels;
     }
-    // Older runs did not store the model's context length.
     let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);
     let requested_limit = fit_positions(now.clone(), positions).0.rollout.max_new_tokens;
     if stored.meta.get(IMPLIED_LIMIT) == Some(&requested_limit.to_string()) {
@@ -366,7 +363,7 @@ mod tests {
         let fitted = fit(fit_positions(requested.clone(), 1024).0, 30).0;
         assert_eq!(same_configuration(&stored(&fitted), requested.clone()).unwrap(), fitted);
         assert_eq!(same_configuration(&stored(&fitted), fitted.clone()).unwrap(), fitted);
-        // An older run that repeats questions within a step keeps doing so.
+        // A run that repeats questions within a step keeps doing so.
         let mut older = requested.clone();
         older.run.steps = 7;
         older.run.epochs = 0.0;

@@ -21,7 +21,6 @@ pub fn check(config: &RunConfig) -> Result<(), PrepareError> {
         (has_question, "with --schema, each field's description is its question; remove --question"),
         (!data.choices.is_empty(), "with --schema, a field lists its answers in `enum`; remove --choices"),
         (!config.vote.extract.whole, "data.schema needs short answers; give the schema as --schema FILE"),
-        (!config.pool.keeps_spellings(), "--schema needs today's pool.rules; remove that setting"),
         (
             config.teacher.votes() && !config.teacher.has_voters(),
             "with --schema, pseudo-labels come from voters; give --voter, or use --recipe mm_upt_views",
@@ -41,9 +40,6 @@ pub fn check(config: &RunConfig) -> Result<(), PrepareError> {
 fn check_locale(data: &DataSection) -> Result<(), String> {
     if data.schema.is_empty() {
         return Err("it applies to the numbers and dates of --schema; give one, or remove it".into());
-    }
-    if !data.behaviours().whole_values {
-        return Err("it needs today's data.rules; remove that setting, or start a new run".into());
     }
     Schema::check_locale(&data.locale)
 }

@@ -8,10 +8,11 @@ use super::notes::collect_notes;
 use super::pixels::REQUESTED_PIXELS;
 use super::request::RunRequest;
 use super::{known, prompts, resume, row_texts, teacher_run, user_files};
-use quorum_core::config::{self, RunConfig};
+use quorum_core::config::RunConfig;
 use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
 use quorum_store::record::{skipped, tensorboard};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::evaluate::metrics_by_version;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::sample_only::SampleOnly;
@@ -180,7 +181,7 @@ fn make_metadata(
     hashes: Hashes,
 ) -> Result<Vec<Write>, PrepareError> {
     let mut writes = make_first_writes(run_id, inputs, hashes)?;
-    let preset = config::examine(request.config.as_deref(), &request.set).recipe.unwrap_or_default();
+    let preset = LOADER.examine(request.config.as_deref(), &request.set).recipe.unwrap_or_default();
     writes.push(Write::Meta { key: resume::PRESET, value: preset.to_owned() });
     writes.extend(user_files::record(request, inputs));
     writes.extend(row_texts::record(inputs));
@@ -195,7 +196,7 @@ fn find_model_as_given(request: &RunRequest, config: &RunConfig) -> Option<Strin
     if config.train.lora.rank == 0 {
         return None;
     }
-    let given = config::load(request.config.as_deref(), &request.set).ok()?.model.path;
+    let given = LOADER.load(request.config.as_deref(), &request.set).ok()?.model.path;
     let is_same_folder = std::path::absolute(&given).is_ok_and(|path| path == Path::new(&config.model.path));
     (is_same_folder && given != config.model.path).then_some(given)
 }

@@ -7,9 +7,10 @@ use super::labels_file::LabelsFile;
 use super::model::Hashes;
 use super::stored_run::StoredRun;
 use quorum_core::task::TaskKind;
-use quorum_core::{RunConfig, Task, config, vote};
+use quorum_core::{RunConfig, Task, vote};
 use quorum_store::ledger::{History, Ledger, SAMPLE_ONLY, Write};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::reward::{Due, answers, blanks, teacher_rewards};
 use quorum_votes::scores::{MAX_STORED_CHOICES, Scores};
@@ -32,7 +33,7 @@ pub(super) fn include_review(config: &mut RunConfig) -> Result<(), PrepareError>
     }
     // A run that has begun keeps the labels that it began with.
     let own_dir = Path::new(&config.run.dir);
-    let is_included = match config::load_resolved(&own_dir.join(CONFIG), &[]) {
+    let is_included = match LOADER.load_resolved(&own_dir.join(CONFIG), &[]) {
         Ok(stored) if own_dir.join(LEDGER).is_file() => stored.teacher.known_labels.contains(&teacher.run),
         _ => labels_to_keep(&dir)?.is_some() || has_edited_file(&dir)?,
     };
@@ -48,7 +49,7 @@ fn has_edited_file(dir: &Path) -> Result<bool, PrepareError> {
     if !history.meta.contains_key(SAMPLE_ONLY) {
         return Ok(false);
     }
-    let config = config::load_resolved(&dir.join(CONFIG), &[])?;
+    let config = LOADER.load_resolved(&dir.join(CONFIG), &[])?;
     // Importing its answers says what is wrong with a run that does not open.
     let Ok(opened) = Reopened::open_on_any_data(dir, history, config) else { return Ok(false) };
     let Some(file) = LabelsFile::open(&opened.run)? else { return Ok(false) };
@@ -165,9 +166,8 @@ fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<T
     let config = &inputs.config;
     let grader = inputs.grader(inputs.training_record(row));
     let mut vote = vote::vote_with(&answers(&teacher_answer.vote), &config.vote, &grader);
-    let has_units = config.vote.behaviours().reads_prose;
     // A cluster's example may lack the unit that its other answers had.
-    for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty() && has_units) {
+    for cluster in vote.clusters.iter_mut().filter(|cluster| cluster.unit.is_empty()) {
         cluster
             .unit
             .extend(teacher_answer.vote.clusters.iter().find(|c| c.key == cluster.key).map(|c| c.unit.as_str()));

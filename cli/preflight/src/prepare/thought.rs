@@ -9,7 +9,7 @@ use quorum_model::Processor;
 pub(super) fn fit_thought(config: &mut RunConfig, processor: &Processor) -> Option<String> {
     config.vote.open_thought = false;
     let prompt = processor.render_prompt(None, "?", 0).ok()?;
-    let close = opened_thought(&prompt).filter(|_| config.vote.behaviours().knows_open_thoughts)?;
+    let close = opened_thought(&prompt)?;
     let is_special =
         |ids: Vec<u32>| ids.len() == 1 && processor.decode_response(&ids).is_ok_and(|text| text.is_empty());
     if processor.encode_text(close).is_ok_and(is_special) {

@@ -2,10 +2,11 @@
 //! They are only hashed here, and never imported.
 
 use super::request::RunRequest;
-use quorum_core::config::{self, RunConfig};
+use quorum_core::config::RunConfig;
 use quorum_core::reward::RewardFunction;
 use quorum_core::shell;
 use quorum_store::ledger::{History, Write};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::reward_code::RewardCode;
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,7 @@ pub(crate) fn check_reward_files(config: &RunConfig) -> Result<(), String> {
 /// What a new run's ledger records of these files, if it has any.
 pub(super) fn record(request: &RunRequest, inputs: &RunInputs) -> Option<Write> {
     let config = &inputs.config;
-    let prompt_paths = config::examine(request.config.as_deref(), &request.set).prompt_files;
+    let prompt_paths = LOADER.examine(request.config.as_deref(), &request.set).prompt_files;
     let files = UserFiles {
         reward_hashes: RewardFunction::list(config).iter().map(|function| hash_file(&function.file)).collect(),
         columns_hash: hash_columns(inputs),

@@ -24,7 +24,7 @@ pub const MACHINE_KEYS: &str = "cluster. cache. learner.threads";
 pub const TRAINING_KEYS: &str = "run. objective. optim. train. replay. checkpoint. sentinel. learner. forgetting. \
     judge. eval.enabled eval.every teacher.every teacher.rate teacher.final_rate rollout.prompts_per_step \
     rollout.max_lag rollout.partial rollout.refill rollout.train_size rollout.repeats rollout.blind_share \
-    rollout.anchor_share rollout.overlong_buffer view.shift view.rotate view.scale view.contrast view.ramp_steps \
+    rollout.overlong_buffer view.shift view.rotate view.scale view.contrast view.ramp_steps \
     view.crop view.fixed";
 
 /// They are about a run's test, which these commands do not make: `answer` takes every row, and `compare` is greedy.

@@ -6,7 +6,6 @@ use crate::labelling::by_field::{SpilledLabels, estimate_cell_bytes};
 use crate::labelling::destination::{Destination, check_workbook};
 use crate::labelling::fingerprint;
 use crate::labelling::repeated::EarlierOutput;
-use crate::labelling::rules::warn_of_older_rules;
 use crate::labelling::run_dir::MARKER_FILE;
 use crate::labelling::update::load_revisions;
 use crate::options::RunOptions;
@@ -133,7 +132,7 @@ impl LabelJob {
         let run = RunOptions { workers: options.workers, ..run.clone() };
 
         let work = std::path::absolute(options.to.with_added_extension("work"))?;
-        let mut config = build_config(&run, options, &work)?;
+        let mut config = build_config(&run, options)?;
         let mut earlier = None;
         if run.go_on {
             earlier = EarlierOutput::open(&options.to, run.data.as_deref(), &config.data.schema)
@@ -156,7 +155,7 @@ impl LabelJob {
         } else if run.serves_any_model() {
             notify("note: only VLMs run on servers, so these voters use no GPU");
         }
-        config.data.render_on_demand |= voters.has_file() && config.data.behaviours().renders_more;
+        config.data.render_on_demand |= voters.has_file();
         let data = read_data(&mut config, &voters)?;
         let data_notes = describe_data(Some(&data), None);
         let choice_notes = describe_choices(&config.data);
@@ -187,7 +186,6 @@ impl LabelJob {
             notify(&note);
         }
         let labels = SpilledLabels::compute(inputs, votes, &self.setup.work)?;
-        warn_of_older_rules(&inputs.config, &labels.labelled);
 
         let dir = Path::new(&inputs.config.run.dir);
         work_dir::lock(dir, MARKER_FILE).with_context(|| format!("cannot write to {}", dir.display()))?;
@@ -289,19 +287,12 @@ fn set_run_dir(dir: &Path, is_continued: bool, config: &mut RunConfig) -> anyhow
     Ok(())
 }
 
-fn build_config(run: &RunOptions, options: &LabelOptions, work: &Path) -> anyhow::Result<RunConfig> {
+fn build_config(run: &RunOptions, options: &LabelOptions) -> anyhow::Result<RunConfig> {
     ensure!(run.test.is_none(), "label reads --data; remove --test");
     let mut request = RunOptions { resume: None, ..run.clone() }.request_for_voters();
     if request.config.is_none() && run.preset.is_none() {
         // No bundled model and data by default.
         request.set.insert(0, "data.train=".to_owned());
-    }
-    if let Some(file) = &run.choices
-        && let Ok(interrupted_runs) = std::fs::read_dir(work)
-    {
-        for interrupted in interrupted_runs.flatten() {
-            file.reuse_stored_choices(&interrupted.path(), &mut request);
-        }
     }
 
     let mut config = configuration(&request)?;

@@ -6,6 +6,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::text::hanging;
 use quorum_output::print::show;
 use quorum_preflight::prepare::{RunRequest, configuration};
+use quorum_store::upgrade::LOADER;
 
 pub(crate) fn run(options: &RunOptions, key_to_explain: Option<&str>, json: bool) -> anyhow::Result<()> {
     let width = terminal_width(&console::Term::stdout());
@@ -36,7 +37,7 @@ pub(crate) fn run(options: &RunOptions, key_to_explain: Option<&str>, json: bool
 
 /// What became of another trainer's settings, if any were translated.
 fn list_remarks(request: &RunRequest) -> Vec<String> {
-    let examined = quorum_core::config::examine(request.config.as_deref(), &request.set);
+    let examined = LOADER.examine(request.config.as_deref(), &request.set);
     let mut remarks = examined.notes;
     if !examined.without_effect.is_empty() {
         remarks.push(format!("no effect on the result, with these values: {}", examined.without_effect.join(", ")));

@@ -12,6 +12,7 @@ use quorum_core::text::count;
 use quorum_preflight::prepare::{RunRequest, configuration, resume};
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{CONFIG, REPORT, RunDir};
+use quorum_store::upgrade::LOADER;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -53,12 +54,12 @@ async fn extend_run(run: &RunOptions, dir: &Path, steps: u64) -> anyhow::Result<
     let stored = meta
         .get("config")
         .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;
-    let ledger_config = config::from_toml(stored, "the ledger")?;
+    let ledger_config = LOADER.parse_resolved(stored, "the ledger")?;
 
     let file = dir.join(CONFIG);
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     // Start from the file, whose paths and addresses may be newer than the ledger's.
-    let mut file_config = config::from_toml(&text, &file.display().to_string())?;
+    let mut file_config = LOADER.parse_resolved(&text, &file.display().to_string())?;
 
     let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
     check_voters_cover_data(&ledger_config, rows, dir)?;
@@ -98,9 +99,6 @@ fn apply_settings(run: &RunOptions, dir: &Path, longer: &RunConfig) -> anyhow::R
     let length =
         [format!("run.steps={}", longer.run.steps), format!("run.extended_from={:?}", longer.run.extended_from)];
     request.set.splice(..0, length);
-    if let Some(choices) = &run.choices {
-        choices.reuse_stored_choices(dir, &mut request);
-    }
     let config = run.fetch_inputs(configuration(&request)?, true)?;
     let stored = resume::stored(dir)?.with_config(longer)?;
     Ok(resume::check(&stored, &request, config)?)

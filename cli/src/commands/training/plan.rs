@@ -5,10 +5,10 @@ use crate::options::auto::TrainingSetup;
 use crate::show::terminal_width;
 use clap::Args;
 use quorum_cluster::gpus::Card;
-use quorum_core::config;
 use quorum_preflight::plan::gpus::Gpus;
 use quorum_preflight::plan::{Plan, Setting, in_short, plan, text};
 use quorum_preflight::prepare::RunRequest;
+use quorum_store::upgrade::LOADER;
 use std::process::ExitCode;
 
 /// The compute capabilities of common cards without bf16.
@@ -100,7 +100,7 @@ fn choose_settings(
     request: &RunRequest,
     described_cards: Option<&[Card]>,
 ) -> anyhow::Result<TrainingSetup> {
-    let Ok(config) = config::load(request.config.as_deref(), &request.set) else { return Ok(TrainingSetup::default()) };
+    let Ok(config) = LOADER.load(request.config.as_deref(), &request.set) else { return Ok(TrainingSetup::default()) };
     match described_cards {
         Some(cards) => {
             if let Some(fault) = cards.iter().find_map(Card::find_fault) {

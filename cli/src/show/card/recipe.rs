@@ -26,13 +26,12 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
     );
 }
 
-/// Versions of rules stay, because theirs are the only defaults that a later release may change.
 fn remove_defaults(settings: &mut Table, defaults: &Table) {
     settings.retain(|key, value| match (value, defaults.get(key)) {
         (Value::Table(section), Some(Value::Table(defaults))) => {
             remove_defaults(section, defaults);
             !section.is_empty()
         }
-        (value, default) => key == "rules" || default != Some(value),
+        (value, default) => default != Some(value),
     });
 }

@@ -51,7 +51,7 @@ fn write_row_notes(out: &mut String, config: &RunConfig, facts: &Facts) {
 }
 
 fn write_markup_note(out: &mut String, config: &RunConfig, remedy: &str) {
-    if config.data.behaviours().own_markup && config.data.schema.is_empty() {
+    if config.data.schema.is_empty() {
         *out += &format!("Servers drop tags and boxes that are special tokens. To keep them, {remedy}.\n\n");
     }
 }
@@ -130,7 +130,6 @@ fn render_example(config: &RunConfig, facts: &Facts) -> String {
 
     let reader = if facts.images { render_reader(&config.data) } else { String::new() };
     let pages = if facts.images { render_call(&config.data, "image") } else { String::new() };
-    let skips_markup = if config.data.behaviours().own_markup { "False" } else { "True" };
     let tokens = config.eval_tokens();
     format!(
         r#"{peft}from transformers import {model}, {processor}
@@ -144,6 +143,6 @@ inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tok
 out = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)
 ends = model.generation_config.eos_token_id
 tokens = [token for token in out[0, inputs["input_ids"].shape[1]:].tolist() if token not in ends]
-print(processor.decode(tokens, skip_special_tokens={skips_markup}))"#
+print(processor.decode(tokens, skip_special_tokens=False))"#
     )
 }

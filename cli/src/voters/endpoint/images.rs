@@ -30,7 +30,7 @@ pub(super) struct SentImage<'a> {
 impl<'a> SentImage<'a> {
     /// `max_pixels` is 0 for no limit.
     pub fn new(image: &'a ImageBytes, data: &DataSection, max_pixels: u64) -> Self {
-        let size = image.dimensions(&Limits::from(data)).ok().filter(|_| data.behaviours().documents);
+        let size = image.dimensions(&Limits::from(data)).ok();
         let Some((width, height)) = size else { return Self { image, strips: 1, max_pixels: None } };
         let has_print = image.is_page() || !data.schema.is_empty();
         let strips = if has_print { count_strips(width, height) } else { 1 };

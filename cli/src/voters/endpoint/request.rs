@@ -4,11 +4,11 @@ use super::images::SentImage;
 use super::object;
 use quorum_chat::ChatRequest;
 use quorum_core::RunConfig;
+use quorum_core::spelling::names::natural;
 use quorum_data::schema::Schema;
 use quorum_data::{IMAGE_PLACEHOLDER, Limits, Record};
 use quorum_votes::ballot::Ballot;
 use quorum_votes::inputs::RunInputs;
-use quorum_votes::speller::NameStyle;
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 
@@ -123,8 +123,7 @@ impl Prompt<'_> {
             return Vec::new();
         }
         let data = &self.inputs.config.data;
-        let style = NameStyle::from_section(data);
-        data.choices.iter().map(|names| names.iter().map(|name| style.apply(name)).collect()).collect()
+        data.choices.iter().map(|names| names.iter().map(|name| natural(name)).collect()).collect()
     }
 
     /// Holds the reply to the listed names. They are in the text as well, because some servers ignore a schema and

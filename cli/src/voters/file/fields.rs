@@ -44,7 +44,7 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
                 (FieldCell::Empty, Some(confidence)) => {
                     Ballot::from_value(inputs, field, cells, &Value::Null, confidence)
                 }
-                (FieldCell::Failed(why), _) if schema.reads_whole_values() => {
+                (FieldCell::Failed(why), _) => {
                     vec![Ballot::abstention(why); cells.len()]
                 }
                 _ => continue,

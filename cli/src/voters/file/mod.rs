@@ -17,7 +17,7 @@ use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_preflight::prepare::file_of;
-use quorum_preflight::prepare::matching::{FoundKeys, find_keys, match_lines, read_keys};
+use quorum_preflight::prepare::matching::{FoundKeys, find_keys, match_lines};
 use quorum_votes::ballot::{Ballot, Ballots};
 use quorum_votes::inputs::RunInputs;
 use replies::StoredReplies;
@@ -35,8 +35,7 @@ pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<B
     let path = Path::new(file);
     let named_column = source.strip_prefix(file).and_then(|rest| rest.strip_prefix('#'));
     let schema = inputs.train().schema();
-    let reads_tool_output = inputs.config.data.behaviours().reads_tool_output;
-    if reads_tool_output && let Some(replies) = StoredReplies::read(path, named_column, inputs)? {
+    if let Some(replies) = StoredReplies::read(path, named_column, inputs)? {
         return replies.to_ballots(inputs);
     }
     if let Some(schema) = schema {
@@ -44,11 +43,7 @@ pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<B
     }
 
     let mut table = VoteTable::read(path, named_column)?;
-    let found = if reads_tool_output {
-        find_keys(path, inputs.train(), std::slice::from_ref(&table.column))
-    } else {
-        read_keys(path).map(|keys| FoundKeys { keys, note: None })
-    };
+    let found = find_keys(path, inputs.train(), std::slice::from_ref(&table.column));
     let FoundKeys { keys, note } = found.map_err(anyhow::Error::msg)?;
     table.notes.extend(note);
     anyhow::ensure!(keys.len() == table.lines.len(), "it changed while it was read; repeat the command");
@@ -151,16 +146,12 @@ impl BallotReader<'_> {
     }
 
     fn read_response(&self, record: &Record, text: &str) -> Ballot {
-        if self.inputs.config.data.behaviours().reads_tool_output {
-            replies::read_answer(self.inputs, record, text)
-        } else {
-            Ballot::from_response(self.inputs, record, text)
-        }
+        replies::read_answer(self.inputs, record, text)
     }
 
     /// Writes out a number that a spreadsheet or Python gave an exponent, such as `1.2345E+03`.
     fn expand_exponent(&self, record: &Record, text: &str) -> Option<String> {
-        let is_free = self.inputs.config.data.behaviours().reads_tool_output && self.inputs.choices(record).is_empty();
+        let is_free = self.inputs.choices(record).is_empty();
         let (mantissa, exponent) = text.split_once(['E', 'e']).filter(|_| is_free)?;
         let whole_digits = mantissa.trim_start_matches('-').split('.').next()?.len();
         let number: f64 = text.parse().ok().filter(|_| whole_digits == 1 && exponent.starts_with(['+', '-']))?;

@@ -70,7 +70,7 @@ impl<'a> StoredReplies<'a> {
         let has_api_responses = table.rows.iter().any(|row| read_api_response(&row[0]).is_some());
         let is_batch = column == "response" && columns.iter().any(|name| name == "custom_id");
         for row in table.rows.iter_mut().filter(|_| schema.is_some() && !has_api_responses) {
-            unwrap_typed_cell(&mut row[0], inputs.config.data.behaviours());
+            unwrap_typed_cell(&mut row[0]);
         }
         let has_objects = !has_api_responses && table.rows.iter().any(|row| row[0].is_object());
         let replies = Vec::from_iter(table.rows.iter().map(|row| read_line(&row[0], &row[1..])));

@@ -107,7 +107,6 @@ impl LocalVoter {
     fn reuse_ballots(&self, turn: &VoterTurn, records: &[&Record], key: &VoterKey) -> anyhow::Result<Ballots> {
         let mut ballots = Ballots::new();
         let mut obstacle = None;
-        let mut has_other_tokens = false;
         for earlier in turn.earlier_runs {
             let run = &earlier.run;
             let Some(index) = run.find_model(&self.voter.source, &self.files) else {
@@ -121,8 +120,6 @@ impl LocalVoter {
                 continue;
             }
 
-            has_other_tokens |=
-                run.config.data.behaviours().own_markup != turn.inputs.config.data.behaviours().own_markup;
             let earlier_proposals = run.voter_key(index).and_then(|earlier_key| earlier_key.proposals);
             let has_same_proposals = earlier_proposals == key.proposals;
             let mut stored = earlier.read_ballots(index)?;
@@ -137,9 +134,6 @@ impl LocalVoter {
         if !ballots.is_empty() {
             let kept = count(ballots.len() as u64, turn.inputs.train().row_noun());
             stages::announce(&format!("{} keeps its answers to {kept}", self.voter.name));
-            if has_other_tokens && !self.is_contrastive {
-                notify("note: it gave them under other data.rules; if it writes tags or boxes, start afresh instead");
-            }
         } else if let Some(obstacle) = obstacle {
             notify(&format!("{} answers again, as {obstacle}", self.voter.name));
         }

@@ -158,9 +158,7 @@ fn completion(weights: &[u8], lease: &v1::LeaseGrant, row: u64, sample: v1::Samp
     h.update(&lease.purpose.to_le_bytes()).update(&sample.sample.to_le_bytes()).update(&sample.view.to_le_bytes());
     let bytes = *h.finalize().as_bytes();
     let n = 1 + usize::from(bytes[0]) % 5;
-    // Of every three anchors, one keeps its answer, one changes with the step, and one is as noisy as any other vote.
-    let clear = lease.purpose() == v1::Purpose::Anchor && row % 3 < 2;
-    let answer = if clear { row + row % 3 * lease.step } else { u64::from(bytes[9] % 3) };
+    let answer = bytes[9] % 3;
     Completion {
         sample: sample.sample,
         view: sample.view,

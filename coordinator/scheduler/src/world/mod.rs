@@ -6,7 +6,6 @@ mod learner;
 use super::fixtures::{RANKS, terms};
 use super::*;
 use quorum_core::TaskKind;
-use quorum_core::anchor::Anchors;
 use quorum_proto::v1::Role;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -65,13 +64,9 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(ranks: usize, max_lag: u64) -> Self {
-        Self::with_anchors(ranks, max_lag, Anchors::default())
-    }
-
-    pub(super) fn with_anchors(ranks: usize, max_lag: u64, anchors: Anchors) -> Self {
         let recovered = Recovered { epoch: 1, ..Recovered::default() };
         Self {
-            state: RunState::new(Terms { anchors, ..terms_with_teacher(ranks, max_lag) }, recovered),
+            state: RunState::new(terms_with_teacher(ranks, max_lag), recovered),
             now: 0.0,
             epoch: 1,
             grants: Vec::new(),
@@ -200,8 +195,7 @@ impl World {
             return assert_eq!(self.state.phase(), phase);
         }
         assert_eq!((phase, self.state.phase()), (Phase::Train { step }, Phase::Sample { step }));
-        let anchors = self.state.terms().anchors.count_in_step(step) as usize;
-        assert_eq!(self.state.counts(), (4 + anchors, 1, 0, 1), "the other groups stay");
+        assert_eq!(self.state.counts(), (4, 1, 0, 1), "the other groups stay");
         self.durable.remove(&Task { purpose: TaskKind::Train, step, slot: prompt_index }).unwrap();
     }
 

@@ -3,40 +3,26 @@
 use super::LedgerError;
 use super::begin::make;
 use super::moments::reached;
-use super::schema::{SCHEMA, UNSEALED, UPGRADE, beside, check, explain, is_shm_full};
+use super::schema::{beside, check, explain, is_shm_full};
+use crate::upgrade;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use std::path::{Path, PathBuf};
 
-/// The read-only equivalent of `UPGRADE`: temporary views that shadow the file's tables.
-const READ_UNSEALED: &str = "
-PRAGMA temp_store = MEMORY;
-CREATE TEMP VIEW meta AS SELECT *, NULL AS hash FROM main.meta;
-CREATE TEMP VIEW groups AS SELECT *, NULL AS body_hash, NULL AS hash FROM main.groups;
-CREATE TEMP VIEW steps AS SELECT *, NULL AS hash FROM main.steps;
-CREATE TEMP VIEW evals AS SELECT *, NULL AS hash FROM main.evals;
-CREATE TEMP VIEW quarantine AS SELECT *, NULL AS hash FROM main.quarantine;
-";
-
-/// Opens the ledger at `path`, making an empty one if there is none, and brings an older one up to date.
+/// Opens the ledger at `path`, making an empty one if there is none.
 pub(super) fn open(path: &Path) -> Result<Connection, LedgerError> {
     let wrap = |e: rusqlite::Error| explain(path, &e);
     if !path.exists() {
         make(path, &[])?;
     }
     let mut connection = Connection::open(path).map_err(wrap)?;
-    let found = check(&connection, path)?;
+    check(&connection, path)?;
     // WAL allows concurrent readers, and FULL makes every commit durable.
     connection.pragma_update(None, "journal_mode", "WAL").map_err(wrap)?;
     connection.pragma_update(None, "synchronous", "FULL").map_err(wrap)?;
     // In pages. Replies wait while a WAL checkpoint copies them.
     connection.pragma_update(None, "wal_autocheckpoint", 1000).map_err(wrap)?;
     reached();
-    if found == UNSEALED {
-        let tx = connection.transaction().map_err(wrap)?;
-        tx.execute_batch(UPGRADE).map_err(wrap)?;
-        tx.pragma_update(None, "user_version", SCHEMA).map_err(wrap)?;
-        tx.commit().map_err(wrap)?;
-    }
+    upgrade::ledger::convert_tables(&mut connection).map_err(wrap)?;
     Ok(connection)
 }
 
@@ -53,9 +39,7 @@ pub(super) fn reader(path: &Path) -> Result<Connection, LedgerError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let open = |target: &Path, flags| {
         let connection = Connection::open_with_flags(target, flags)?;
-        if connection.pragma_query_value(None, "user_version", |r| r.get::<_, i64>(0))? == UNSEALED {
-            connection.execute_batch(READ_UNSEALED)?;
-        }
+        upgrade::ledger::shadow_tables(&connection)?;
         Ok(connection)
     };
     let shut = |e: &rusqlite::Error| {

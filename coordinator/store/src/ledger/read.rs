@@ -146,6 +146,7 @@ pub(super) fn history(c: &Connection) -> rusqlite::Result<History> {
         ..History::default()
     };
     count_groups(c, &mut history)?;
+    crate::upgrade::ledger::convert_history(&mut history);
     Ok(history)
 }
 
@@ -198,7 +199,7 @@ pub(super) fn groups(c: &Connection, step: u64) -> rusqlite::Result<EncodedGroup
     rows.collect()
 }
 
-/// A step's auxiliary votes of one task kind, such as blind or anchor votes.
+/// A step's auxiliary votes of one task kind, such as blind votes.
 pub(super) fn side_votes(c: &Connection, step: u64, kind: TaskKind) -> rusqlite::Result<Vec<EvalRow>> {
     let mut statement = c.prepare_cached(&format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2"))?;
     statement.query_map(params![int(step), kind.name()], eval_row)?.collect()

@@ -38,7 +38,7 @@ pub const ABSENT_LABELS: &str = "absent_labels";
 pub const EARLIER_ROWS: &str = "earlier_rows";
 /// Meta key of the earlier wordings of the run's question.
 pub const WORDINGS: &str = "wordings";
-/// Meta keys of each row's content and each voter's weights, which the run's ballots belong to. Older runs lack them.
+/// Meta keys of each row's content and each voter's weights, which the run's ballots belong to.
 pub const ROW_KEYS: &str = "row_keys";
 pub const VOTER_KEYS: &str = "voter_keys";
 /// Meta key of the number of test rows that are also in the training data.

@@ -1,6 +1,7 @@
 //! The ledger's schema, its validation, and the translation of SQLite errors.
 
 use super::LedgerError;
+use crate::upgrade::ledger::UNSEALED;
 use rusqlite::{Connection, ErrorCode};
 use std::fs::File;
 use std::io::Write as _;
@@ -11,16 +12,14 @@ pub(super) const APPLICATION_ID: i64 = 0x5175_6f72;
 pub(super) const SCHEMA: i64 = 2;
 /// Bytes written to test whether the disk is full.
 const PROBE: usize = 1 << 20;
-/// The schema before rows had hashes.
-pub(super) const UNSEALED: i64 = 1;
 
 pub(super) const TABLES: &str = "
 CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL, hash BLOB) STRICT, WITHOUT ROWID;
 -- One row a start of the coordinator; its number is the fencing epoch.
 CREATE TABLE epochs (epoch INTEGER PRIMARY KEY, started_unix REAL NOT NULL, seconds REAL NOT NULL DEFAULT 0) STRICT;
--- hash: BLAKE3 of the row; NULL in rows that are older than it.
+-- hash: BLAKE3 of the row, or NULL if it has none.
 -- body: prost bytes of the group; NULL once it is pruned. Empty groups stand for quarantined prompts.
--- With rowids: rows are large and come in any order. Older ledgers have none, and are read and written alike.
+-- With rowids: rows are large and come in any order.
 CREATE TABLE groups (step INTEGER NOT NULL, slot INTEGER NOT NULL, prompt INTEGER NOT NULL, version INTEGER NOT NULL,
   samples INTEGER NOT NULL, vote TEXT NOT NULL, rewards TEXT NOT NULL, worker TEXT NOT NULL, body_hash BLOB, hash BLOB, body BLOB,
   PRIMARY KEY (step, slot)) STRICT;
@@ -32,18 +31,8 @@ CREATE TABLE quarantine (purpose TEXT NOT NULL, step INTEGER NOT NULL, slot INTE
   PRIMARY KEY (purpose, step, slot)) STRICT, WITHOUT ROWID;
 ";
 
-/// From `UNSEALED` to `SCHEMA`.
-pub(super) const UPGRADE: &str = "
-ALTER TABLE meta ADD COLUMN hash BLOB;
-ALTER TABLE groups ADD COLUMN body_hash BLOB;
-ALTER TABLE groups ADD COLUMN hash BLOB;
-ALTER TABLE steps ADD COLUMN hash BLOB;
-ALTER TABLE evals ADD COLUMN hash BLOB;
-ALTER TABLE quarantine ADD COLUMN hash BLOB;
-";
-
-/// Checks that this is an intact ledger with a supported schema, and returns the schema version.
-pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerError> {
+/// Checks that this is an intact ledger with a supported schema.
+pub(super) fn check(connection: &Connection, path: &Path) -> Result<(), LedgerError> {
     let number = |pragma: &str| {
         connection.pragma_query_value(None, pragma, |r| r.get::<_, i64>(0)).map_err(|e| explain(path, &e))
     };
@@ -64,7 +53,7 @@ pub(super) fn check(connection: &Connection, path: &Path) -> Result<i64, LedgerE
     if integrity != "ok" {
         return Err(LedgerError::Damaged { path: path.into(), reason: integrity });
     }
-    Ok(version)
+    Ok(())
 }
 
 /// Whether SQLite failed to grow its shared-memory file. It reports an I/O error, but the disk is full.

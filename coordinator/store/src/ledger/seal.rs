@@ -73,7 +73,7 @@ pub(super) fn insert(
 }
 
 impl Sealed {
-    /// Checks a row's values against the hash that follows them. Rows from the unsealed schema have no hash and pass.
+    /// Checks a row's values against the hash that follows them. A row without a hash passes.
     pub(super) fn check(self, row: &Row<'_>) -> rusqlite::Result<()> {
         let values = (0..self.columns).map(|i| row.get_ref(i)).collect::<rusqlite::Result<Vec<_>>>()?;
         match row.get_ref(self.columns)? {

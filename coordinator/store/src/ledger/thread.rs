@@ -177,7 +177,7 @@ impl Ledger {
         self.ask(|reply| Request::Groups(step, reply)).await
     }
 
-    /// A step's auxiliary votes of one task kind, such as blind or anchor votes.
+    /// A step's auxiliary votes of one task kind, such as blind votes.
     ///
     /// # Errors
     /// The ledger cannot be read.

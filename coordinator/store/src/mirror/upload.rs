@@ -6,6 +6,7 @@ use super::{Bucket, LONGEST_COPY, MirrorError, claim};
 use crate::ledger::{CheckpointRow, Ledger, recover};
 use crate::rundir::reviewed::{JOURNAL, UNDONE};
 use crate::rundir::{RunDir, list_saved_steps};
+use crate::upgrade::LOADER;
 use quorum_core::metric;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -215,7 +216,7 @@ impl Uploader {
 /// The checkpoint that the run would advise instead of its `newest`, if it may be drifting.
 fn find_checkpoint_before_drift(dir: &Path, newest: &CheckpointRow) -> Option<CheckpointRow> {
     let history = Ledger::inspect(&dir.join(crate::rundir::LEDGER)).ok()?;
-    let config = quorum_core::config::from_toml(history.meta.get("config")?, "the ledger").ok()?;
+    let config = LOADER.parse_resolved(history.meta.get("config")?, "the ledger").ok()?;
     if !config.learns_from_itself() {
         return None;
     }

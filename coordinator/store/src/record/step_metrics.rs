@@ -16,10 +16,8 @@ use quorum_votes::reward_program::REWARD_BY_PART;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 51] = [
+pub const METRICS: [&str; 49] = [
     "agreement_mean",
-    "anchor_groups",
-    "anchor_kept_ratio",
     "answered_ratio",
     "blank_questions_ratio",
     "blind_agreement_ratio",

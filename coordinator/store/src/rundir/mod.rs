@@ -206,16 +206,12 @@ impl RunDir {
         added.map_err(io_error(&path, "write"))
     }
 
-    /// Rewrites metrics.jsonl and timing.jsonl from the ledger, converting the 0-based steps of older runs.
+    /// Rewrites metrics.jsonl and timing.jsonl from the ledger.
     ///
     /// # Errors
     /// They cannot be written.
     pub fn rewrite_metrics(&self, steps: &[StepRow]) -> Result<(), RunDirError> {
-        let line = |line: &str, step: u64| match line.strip_prefix(&format!("{{\"step\":{step},")) {
-            Some(rest) => format!("{{\"step\":{},{rest}\n", step + 1),
-            None => format!("{line}\n"),
-        };
-        let lines = |get: fn(&StepRow) -> &str| steps.iter().map(|s| line(get(s), s.step)).collect::<String>();
+        let lines = |get: fn(&StepRow) -> &str| String::from_iter(steps.iter().map(|step| format!("{}\n", get(step))));
         self.write("metrics.jsonl", &lines(|s| &s.metrics))?;
         self.write("timing.jsonl", &lines(|s| &s.timings))
     }

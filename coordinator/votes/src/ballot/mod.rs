@@ -125,12 +125,12 @@ impl Ballot {
         if value.is_null() && !field.is_nullable {
             return abstain("it gave no answer");
         }
-        let is_typed = value.is_number() && field.has_formats() && field.reads_whole_values();
+        let is_typed = value.is_number() && field.has_formats();
         // An empty string is a blank, as it is in a table.
-        let is_blank = |text: &String| text.trim().is_empty() && field.reads_whole_values();
+        let is_blank = |text: &String| text.trim().is_empty();
         let texts = texts.into_iter().map(|text| if is_blank(&text) { ABSENT.to_owned() } else { text });
         // The stop in `Wertheim a. M.` belongs to the value.
-        let keeps_stop = field.is_free_text() && field.reads_whole_values();
+        let keeps_stop = field.is_free_text();
         let texts = texts.map(|text| if keeps_stop { text } else { strip_full_stop(&text).to_owned() });
         let vote = |(cell, text)| Self { is_typed, ..Self::from_bare_answers(inputs, cell, [(text, probability)]) };
         cells.iter().zip(texts).map(vote).collect()

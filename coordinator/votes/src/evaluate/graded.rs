@@ -79,7 +79,7 @@ impl Graded {
         Self::by(&notation.into(), group, answers, label)
     }
 
-    /// As [`Self::grade`], with a run's rules and the question's choices.
+    /// As [`Self::grade`], with the question's choices.
     pub fn by(grader: &Grader, group: &Group, answers: Vec<Option<String>>, label: &str) -> Self {
         let label = grader.label(label);
         let accepts = |answer| label.as_ref().is_some_and(|label| label.accepts_answer(&answer));

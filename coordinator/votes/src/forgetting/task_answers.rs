@@ -24,7 +24,9 @@ impl TaskAnswers {
         let fields = Schema::from_section(&config.data).map(|schema| schema.fields).unwrap_or_default();
         let quoted_fields = fields.iter().map(|field| format!("\"{}\"", field.name)).collect();
         let mut answers = Self { grader: Notation::Text.into(), keys: HashSet::new(), quoted_fields };
-        for name in config.data.spoken(&config.data.choices).iter().flatten() {
+        for name in
+            &Vec::from_iter(config.data.choices.iter().flat_map(|listed| quorum_core::spelling::names::spoken(listed)))
+        {
             answers.add(name);
         }
         answers

@@ -63,8 +63,6 @@ pub(super) struct LabelledPool<'a> {
     pub sources: &'a Sources,
     pub sure: SureRows,
     pub labels: &'a [Label],
-    /// Whether the labels can show that one voter is better than a majority which is often wrong.
-    pub finds_better_voter: bool,
 }
 
 /// The disputes of all pools, pool by pool, with at most `most` of each. `skips_much` says whether the person has
@@ -144,7 +142,7 @@ impl LabelledPool<'_> {
             }
             test.is_clear_gain()
         };
-        self.finds_better_voter && self.confirms_disputes(labels) && self.sources.leaders[1..].iter().any(wins)
+        self.confirms_disputes(labels) && self.sources.leaders[1..].iter().any(wins)
     }
 
     /// The size of the random sample that the `confirmed` labels come from, as the rows show on which a voter agrees
@@ -166,12 +164,10 @@ impl LabelledPool<'_> {
     fn find_sampled_share(&self, picked: &[&Label]) -> f64 {
         let confirmed = Vec::from_iter(picked.iter().filter(|label| self.confirms(label)));
         let mut sample = confirmed.iter().filter(|label| self.is_sure(label.row)).count() as f64 / self.sure.share;
-        if self.finds_better_voter {
-            let confirms_disputes = self.confirms_disputes(picked);
-            for answers in &self.sources.leaders[1..] {
-                if confirms_disputes || self.is_better_by_corrections(answers, picked) {
-                    sample = sample.max(self.estimate_sample_by_voter(answers, &confirmed));
-                }
+        let confirms_disputes = self.confirms_disputes(picked);
+        for answers in &self.sources.leaders[1..] {
+            if confirms_disputes || self.is_better_by_corrections(answers, picked) {
+                sample = sample.max(self.estimate_sample_by_voter(answers, &confirmed));
             }
         }
         let corrections = picked.len() - confirmed.len();
@@ -193,7 +189,7 @@ impl LabelledPool<'_> {
             *rows_by_answer.entry(answer).or_default() += 1;
         }
         // A voter that makes values up gives each only once, and no sample of true labels would have those.
-        let is_class = |answer: &usize| !self.finds_better_voter || rows_by_answer[answer] > 1;
+        let is_class = |answer: &usize| rows_by_answer[answer] > 1;
         let lacking = answers.iter().filter(|answer| is_class(answer) && !counts.contains_key(answer)).count();
         (lacking * picked.len()) as f64 <= (2.0 * singles + MISSED_ROWS) * answers.len() as f64
     }

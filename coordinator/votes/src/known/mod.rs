@@ -23,7 +23,6 @@ mod sign_test;
 mod sources;
 mod spread;
 mod summary;
-mod takeover;
 #[cfg(test)]
 mod tests;
 mod written;

@@ -1,10 +1,8 @@
-//! Chooses the shares in which each pool's sources are mixed, by a run's rules.
+//! Chooses the shares in which each pool's sources are mixed.
 
 use super::better_voter::favour_better_voter;
 use super::disputes::{Dispute, LabelledPool, list_disputes};
 use super::reliability::fit_adjustments;
-use super::sources::Mixing;
-use super::takeover::choose_takeover;
 
 /// A labelled row is predicted with weights that were fitted without the rows of its fold.
 const FOLDS: usize = 5;
@@ -31,23 +29,8 @@ impl Shares {
 
 /// `weights` has the voters' label-free weights in each pool. `skips_much` is as for [`list_disputes`].
 pub(super) fn choose_shares(pools: &[LabelledPool], weights: &[&[f32]], skips_much: bool) -> Vec<Shares> {
-    let choose_alone = |pool: &LabelledPool| {
-        let mut labels = pool.labels.to_vec();
-        labels.sort_by_key(|label| label.row);
-        let by_source = match pool.sources.mixing {
-            Mixing::Fitted => pool.sources.fit_mixture(&labels),
-            _ => choose_takeover(pool.sources, &labels),
-        };
-        Shares { by_source, held_out: Vec::new() }
-    };
-    match pools.first().map(|pool| pool.sources.mixing) {
-        Some(Mixing::Adjusted) => adjust_weights(pools, weights, skips_much),
-        _ => pools.iter().map(choose_alone).collect(),
-    }
-}
-
-fn adjust_weights(pools: &[LabelledPool], weights: &[&[f32]], skips_much: bool) -> Vec<Shares> {
-    let voters = pools[0].sources.voters();
+    let Some(first) = pools.first() else { return Vec::new() };
+    let voters = first.sources.voters();
     let most = (MAX_DISPUTES / pools.len()).max(MAX_PER_POOL);
     let disputes = if voters > 1 { list_disputes(pools, skips_much, most) } else { Vec::new() };
     let fit_without = |fold: Option<usize>| {
@@ -82,10 +65,8 @@ fn fit_shares(pools: &[LabelledPool], weights: &[&[f32]], disputes: &[&Dispute])
             let adjustment = adjustments.as_ref().map_or(0.0, |adjustments| adjustments[index][at]);
             shares.push(adjustment.max((MIN_KEPT - 1.0) * weight));
         }
-        if pool.finds_better_voter {
-            let own = Vec::from_iter(disputes.iter().copied().filter(|dispute| dispute.pool == index));
-            shares = favour_better_voter(pool.sources, &own, shares);
-        }
+        let own = Vec::from_iter(disputes.iter().copied().filter(|dispute| dispute.pool == index));
+        shares = favour_better_voter(pool.sources, &own, shares);
         by_pool.push(shares);
     }
     by_pool

@@ -8,12 +8,6 @@ use std::collections::BTreeSet;
 pub(super) const LABEL_FREE: usize = 0;
 /// Number of a source's answers that count.
 const LIKELIEST: usize = 4;
-/// In a fitted mixture, the label-free pseudo-labels start with the credit of this many known labels.
-const HEAD_START: f64 = 5.0;
-/// Added to a source's probability of a known label, so that a label that no source foresaw favours none.
-const FLOOR: f64 = 0.01;
-/// Iterations of expectation maximisation.
-const ROUNDS: usize = 30;
 
 /// A known label of one of a pool's rows.
 #[derive(Debug, Clone, Copy)]
@@ -31,17 +25,6 @@ pub(super) struct Entry {
     pub probability: f32,
 }
 
-/// How the voters' shares combine with that of the label-free pseudo-labels.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Mixing {
-    /// The shares sum to 1.
-    Fitted,
-    /// The same, but the share of a voter without an answer goes back to the label-free pseudo-label.
-    Takeover,
-    /// A voter's share is added to its weight in the label-free vote, and may be negative.
-    Adjusted,
-}
-
 pub(super) struct Sources {
     /// By row.
     entries: Vec<Vec<Entry>>,
@@ -49,14 +32,13 @@ pub(super) struct Sources {
     pub leaders: Vec<Vec<Option<usize>>>,
     /// The answers that any source considers for any row.
     pub offered: BTreeSet<usize>,
-    pub mixing: Mixing,
     /// The answer that says that a field is absent, if the voters have a second share for it.
     absent: Option<usize>,
 }
 
 impl Sources {
-    pub fn new(voters: usize, mixing: Mixing, absent: Option<usize>) -> Self {
-        Self { entries: Vec::new(), leaders: vec![Vec::new(); 1 + voters], offered: BTreeSet::new(), mixing, absent }
+    pub fn new(voters: usize, absent: Option<usize>) -> Self {
+        Self { entries: Vec::new(), leaders: vec![Vec::new(); 1 + voters], offered: BTreeSet::new(), absent }
     }
 
     pub fn voters(&self) -> usize {
@@ -72,7 +54,6 @@ impl Sources {
         for (source, answers) in std::iter::once(label_free).chain(ballots).enumerate() {
             self.leaders[source].push(answers.first().map(|&(answer, _)| answer));
             self.offered.extend(answers.iter().map(|&(answer, _)| answer));
-            let answers = if answers.is_empty() && self.mixing == Mixing::Takeover { label_free } else { answers };
             for &(answer, probability) in answers.iter().take(LIKELIEST) {
                 let has_second_share = source != LABEL_FREE && Some(answer) == self.absent;
                 let source = if has_second_share { source + self.voters() } else { source };
@@ -129,17 +110,15 @@ impl Sources {
         }
     }
 
-    /// The terms of a row's mixture. An answer may have several.
+    /// The terms of a row's mixture. An answer may have several. A voter's share is added to its weight in the
+    /// label-free vote, and may be negative.
     pub fn mix(&self, row: usize, shares: &[f64]) -> impl Iterator<Item = (usize, f64)> {
         let entries = &self.entries[row];
         let weigh = |entry: &Entry| shares[entry.source] * f64::from(entry.probability);
-        let mut scale = 1.0;
-        if self.mixing == Mixing::Adjusted {
-            // The row keeps its total, which is below 1 if some voters gave no answer.
-            let before: f64 = self.list_label_free(row).map(weigh).sum();
-            let after: f64 = entries.iter().map(weigh).sum();
-            scale = if after > 0.0 { before / after } else { 1.0 };
-        }
+        // The row keeps its total, which is below 1 if some voters gave no answer.
+        let before: f64 = self.list_label_free(row).map(weigh).sum();
+        let after: f64 = entries.iter().map(weigh).sum();
+        let scale = if after > 0.0 { before / after } else { 1.0 };
         entries.iter().map(move |entry| (entry.answer, scale * weigh(entry)))
     }
 
@@ -147,35 +126,6 @@ impl Sources {
     pub fn find_likeliest(&self, row: usize, shares: &[f64]) -> Option<usize> {
         let mixture = merge(self.mix(row, shares));
         mixture.into_iter().rev().max_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(answer, _)| answer)
-    }
-
-    /// The likeliest mixture, by expectation maximisation. It takes the labelled rows for a fair sample, which
-    /// corrections are not, so it serves only runs under older rules.
-    pub fn fit_mixture(&self, labels: &[Label]) -> Vec<f64> {
-        let sources = self.leaders.len();
-        let likelihoods = Vec::from_iter(labels.iter().map(|label| self.list_likelihoods(label)));
-        let mut shares = vec![1.0; sources];
-        for _ in 0..ROUNDS {
-            let mut credit = vec![0.0; sources];
-            credit[LABEL_FREE] = HEAD_START;
-            for by_source in &likelihoods {
-                let mixed: f64 = by_source.iter().zip(&shares).map(|(p, share)| p * share).sum();
-                for source in 0..sources {
-                    credit[source] += by_source[source] * shares[source] / mixed;
-                }
-            }
-            shares = credit.iter().map(|credit| credit / (HEAD_START + labels.len() as f64)).collect();
-        }
-        shares
-    }
-
-    /// The probability that each source gave a known label.
-    fn list_likelihoods(&self, label: &Label) -> Vec<f64> {
-        let mut by_source = vec![FLOOR; self.leaders.len()];
-        for entry in self.entries[label.row].iter().filter(|entry| entry.answer == label.answer) {
-            by_source[entry.source] += f64::from(entry.probability);
-        }
-        by_source
     }
 }
 

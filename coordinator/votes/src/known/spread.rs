@@ -4,7 +4,7 @@
 //! A row's sources are mixed, and the row then moves towards the labels of the most similar labelled images.
 
 use super::shares::Shares;
-use super::sources::{Label, Mixing, Sources, merge};
+use super::sources::{Label, Sources, merge};
 use quorum_cluster::member::cores;
 use quorum_core::parallel::parallel;
 use quorum_core::pool::{BLOCK, Similarity};
@@ -25,21 +25,10 @@ const CHUNK: usize = 4096;
 /// (answer, probability) pairs.
 pub(super) type Distribution = Vec<(usize, f64)>;
 
-/// How far a label reaches, and what it does there.
-struct Kernel {
-    /// Two images count as e^(sharpness · (cosine − 1)) of the same image.
-    sharpness: f64,
-    /// A row's own answers weigh as much as this many labelled copies of its image.
-    own: f64,
-    /// The share of a neighbour's effect that is the error that the sources made on it, which they probably repeat.
-    /// The rest is its label.
-    error_share: f64,
-}
-
-/// For rules that expect corrections.
-const NARROW: Kernel = Kernel { sharpness: 8.0, own: 0.1, error_share: 1.0 };
-/// For runs under older rules.
-const WIDE: Kernel = Kernel { sharpness: 4.0, own: 0.5, error_share: 0.5 };
+/// Two images count as e^(SHARPNESS · (cosine − 1)) of the same image.
+const SHARPNESS: f64 = 8.0;
+/// A row's own answers weigh as much as this many labelled copies of its image.
+const OWN_WEIGHT: f64 = 0.1;
 
 /// A row's likeliest answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -67,8 +56,6 @@ impl Neighbour {
 
 pub(super) struct Spread {
     pub sources: Sources,
-    expects_corrections: bool,
-    kernel: Kernel,
     similarity: Similarity,
     /// The labelled rows that spread.
     spreading: BTreeSet<usize>,
@@ -131,8 +118,7 @@ fn map_chunks<T: Send>(rows: usize, job: impl Fn(std::ops::Range<usize>) -> Vec<
 impl Spread {
     /// It has no results until [`Self::update`] is called.
     pub fn new(sources: Sources, similarity: Similarity) -> Self {
-        let expects_corrections = sources.mixing != Mixing::Fitted;
-        let wide_margin = if sources.mixing == Mixing::Adjusted { sources.find_wide_margin() } else { 1.0 };
+        let wide_margin = sources.find_wide_margin();
         Self {
             most_strength: (f64::from(wide_margin) / FULL_MARGIN).clamp(0.0, 1.0),
             is_labelled: vec![false; sources.rows()],
@@ -141,8 +127,6 @@ impl Spread {
             corrected: vec![None; sources.rows()],
             sources,
             similarity,
-            expects_corrections,
-            kernel: if expects_corrections { NARROW } else { WIDE },
             spreading: BTreeSet::new(),
             shares: Shares::default(),
             strength: 1.0,
@@ -167,10 +151,8 @@ impl Spread {
         for label in &labels {
             self.is_labelled[label.row] = true;
         }
-        if self.expects_corrections {
-            let caution: f64 = labels.iter().map(|label| self.caution_for(label)).sum();
-            self.caution = caution / labels.len().max(1) as f64;
-        }
+        let caution: f64 = labels.iter().map(|label| self.caution_for(label)).sum();
+        self.caution = caution / labels.len().max(1) as f64;
 
         for label in spreading {
             self.set_effect(label);
@@ -182,13 +164,11 @@ impl Spread {
         });
     }
 
-    /// Works out what a label does to the rows that it reaches.
+    /// Works out what a label does to the rows that it reaches: it undoes the error that the sources made on its own.
     fn set_effect(&mut self, label: Label) {
-        if self.expects_corrections {
-            self.corrected[label.row] = self.sources.label_free(label.row).filter(|&answer| answer != label.answer);
-        }
+        self.corrected[label.row] = self.sources.label_free(label.row).filter(|&answer| answer != label.answer);
         let towards_label = std::iter::once((label.answer, 1.0));
-        let away_from_sources = self.mix_sources(label.row).map(|(answer, p)| (answer, -self.kernel.error_share * p));
+        let away_from_sources = self.mix_sources(label.row).map(|(answer, p)| (answer, -p));
         self.effects[label.row] = merge(towards_label.chain(away_from_sources));
     }
 
@@ -227,7 +207,7 @@ impl Spread {
         let mut changed: Option<Vec<Neighbour>> = None;
         for &other in candidates.iter().filter(|&&other| other != row) {
             let Some(cosine) = self.similarity.cosine(row, other) else { continue };
-            let weight = (self.kernel.sharpness * (f64::from(cosine) - 1.0)).exp();
+            let weight = (SHARPNESS * (f64::from(cosine) - 1.0)).exp();
             let candidate = Neighbour { row: other, weight };
             let so_far = changed.as_deref().unwrap_or(present);
             let rank = so_far.partition_point(|neighbour| neighbour.is_nearer_than(candidate));
@@ -261,9 +241,9 @@ impl Spread {
     }
 
     /// The strength with the least squared error on the labelled rows, as the other labels reach them. It is shrunk
-    /// towards 0, so that nothing spreads without evidence. Older rules shrink it towards 1.
+    /// towards 0, so that nothing spreads without evidence.
     fn fit_strength(&self, labels: &[Label]) -> f64 {
-        let mut shift_times_error: f64 = if self.sources.mixing == Mixing::Adjusted { 0.0 } else { 1.0 };
+        let mut shift_times_error: f64 = 0.0;
         let mut shift_squared = 1.0;
         let mut sums = Sums::default();
         for label in labels {
@@ -292,11 +272,10 @@ impl Spread {
     fn sum<'a>(&self, row: usize, own: f64, strength: f64, sums: &'a mut Sums) -> &'a [(usize, f64)] {
         sums.terms.clear();
         let total_weight: f64 = self.nearest[row].iter().map(|neighbour| neighbour.weight).sum();
-        let scale = strength / (self.kernel.own + total_weight);
+        let scale = strength / (OWN_WEIGHT + total_weight);
 
-        let kept = own - (1.0 - self.kernel.error_share) * scale * total_weight;
         for (answer, probability) in self.mix_sources(row) {
-            sums.add(answer, probability * kept);
+            sums.add(answer, probability * own);
         }
 
         for neighbour in &self.nearest[row] {

@@ -1,6 +1,5 @@
 //! Finds the items that several lists have in common. Lists keep the order of their document, so this does too.
 
-use super::treats_items_as_fields;
 use quorum_data::schema::{FieldQuestion, ItemSchema, is_ambiguous};
 use std::collections::HashMap;
 
@@ -50,7 +49,7 @@ pub(super) fn compare_cells(column: &FieldQuestion, one: &str, other: &str, char
 /// Whether one cell has two meanings, and the other is one of them.
 fn may_be_equal(column: &FieldQuestion, one: &str, other: &str) -> bool {
     let may_mean = |text, label| is_ambiguous(text) && column.field.may_mean(text, label);
-    column.field.rules().treats_items_as_fields && (may_mean(one, other) || may_mean(other, one))
+    may_mean(one, other) || may_mean(other, one)
 }
 
 /// The lists that have each item. An item that some list repeats is left out, since one copy may be a misreading.
@@ -77,7 +76,7 @@ impl<'a> ItemComparer<'a> {
         let texts = schema.columns().iter().filter(|column| has_texts(column)).count();
         let comparisons = items * items.min(2 * MAX_DRIFT) * texts;
         let chars = (MAX_WORK / comparisons.max(1)).isqrt().min(MAX_CHARS);
-        let lists_by_item = if treats_items_as_fields(schema) { index_items(lists) } else { HashMap::new() };
+        let lists_by_item = index_items(lists);
         Self { schema, chars, lists_by_item }
     }
 
@@ -119,9 +118,7 @@ impl<'a> ItemComparer<'a> {
     fn is_part_of(&self, part: &ItemKeys, whole: &ItemKeys) -> bool {
         let is_contained = part.iter().zip(whole).all(|(cell, other)| cell.is_none() || cell == other);
         let mut cells = self.schema.columns().iter().zip(part);
-        is_contained
-            && treats_items_as_fields(self.schema)
-            && cells.any(|(column, cell)| has_texts(column) && cell.is_some())
+        is_contained && cells.any(|(column, cell)| has_texts(column) && cell.is_some())
     }
 }
 
@@ -210,9 +207,7 @@ pub(super) fn fill_slots(schema: &ItemSchema, lists: &[Vec<ItemKeys>], weights: 
         let mut old = slots.into_iter();
         slots = opened.into_iter().flat_map(|new| new.into_iter().chain(old.next())).collect();
     }
-    if treats_items_as_fields(schema) {
-        restore_order(&mut slots);
-    }
+    restore_order(&mut slots);
     slots
 }
 

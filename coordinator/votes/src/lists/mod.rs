@@ -26,7 +26,3 @@ pub use merge::{Side, merge_lists, trace_items};
 pub(crate) use read::ListReader;
 pub use score::{ItemPair, match_items, measure_f1};
 pub use vote::{CastList, VotedItem, VotedList};
-
-fn treats_items_as_fields(schema: &quorum_data::schema::ItemSchema) -> bool {
-    schema.columns().iter().all(|column| column.field.rules().treats_items_as_fields)
-}

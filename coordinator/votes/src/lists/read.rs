@@ -1,6 +1,6 @@
 //! Reads the voters' lists of one field. A column of one voter has one format in all documents.
 
-use super::{CastList, treats_items_as_fields};
+use super::CastList;
 use crate::teacher_answer::Ballot;
 use quorum_data::schema::{
     ABSENT, ColumnFormat, ColumnNote, FieldQuestion, ItemSchema, WrittenCell, WrittenItem, WrittenValue, is_ambiguous,
@@ -29,11 +29,7 @@ impl ListReader {
         let mut notes = Vec::new();
         for column in schema.columns() {
             let cells = Vec::from_iter(items.iter().map(|own| select_column(own, column)));
-            let inferred = if treats_items_as_fields(schema) {
-                infer_together(column, &cells)
-            } else {
-                cells.iter().map(|own| ColumnFormat::infer(&column.field, list_texts(own))).collect()
-            };
+            let inferred = infer_together(column, &cells);
             let describe = |(own, &format)| column.field.describe_assumptions(list_texts(own), format);
             let mut by_voter = Vec::from_iter(cells.iter().zip(&inferred).map(describe));
             for voter in find_voters_without(&cells) {

@@ -150,7 +150,7 @@ fn vote_on_cell(column: &FieldQuestion, slot: &Slot, lists: &[&CastList]) -> Vec
             tally.weight += list.weight;
             tally.share += list.share();
             let is_commoner = round(spellings[label.as_str()]) > round(spellings[tally.label]);
-            if is_commoner && column.field.rules().treats_items_as_fields {
+            if is_commoner {
                 tally.label = label;
             }
         } else {

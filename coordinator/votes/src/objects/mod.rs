@@ -84,7 +84,7 @@ fn reward_by_field(config: &RunConfig, schema: &Schema, due: &Due) -> Vec<f32> {
             let name = question.name();
             let Some(vote) = due.vote.fields.get(&name) else { continue };
             let taught = due.taught.and_then(|taught| taught.fields.get(&name));
-            let readings = vote_without_null(question, vote, &config.vote).filter(|_| !config.teacher.votes());
+            let readings = vote_without_null(vote, &config.vote).filter(|_| !config.teacher.votes());
             let due = Due { vote: readings.as_ref().unwrap_or(vote), taught, ..*due };
             by_cell.push(match field.items() {
                 Some(items) if config.rollout.reward.rule().by_vote => lists::reward_list(config, items, &due),

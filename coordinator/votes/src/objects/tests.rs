@@ -70,18 +70,17 @@ fn a_value_may_spell_a_special_token() {
 }
 
 #[test]
-fn a_stored_run_keeps_the_shortest_spelling_and_loses_markup() {
-    let elect = |rules: u32, shops: &[&str]| {
+fn the_commonest_spelling_wins_and_keeps_its_markup() {
+    let elect = |shops: &[&str]| {
         let mut data = RunConfig::default().data;
         data.schema = r#"{"properties": {"shop": {"type": "string"}}}"#.into();
-        data.rules = rules;
         let schema = Schema::load(&(&data).into()).unwrap();
         let answers = Vec::from_iter(shops.iter().map(|shop| Some(json!({"shop": shop}).to_string())));
         let vote = vote_by_field(&schema, &read_answers(&schema, &answers), &VoteRule::default());
         vote.fields["shop"].clusters[0].example.clone()
     };
-    assert_eq!([5, 6].map(|rules| elect(rules, &["ACME", "Acme", "Acme"])), ["ACME", "Acme"]);
-    assert_eq!([5, 6].map(|rules| elect(rules, &["a<s>"])), ["a", "a<s>"]);
+    assert_eq!(elect(&["ACME", "Acme", "Acme"]), "Acme");
+    assert_eq!(elect(&["a<s>"]), "a<s>");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::lists::elect_list;
 use quorum_core::vote::{Cluster, Outcome, TiePolicy, VoteRecord, VoteRule, vote};
-use quorum_data::schema::{ABSENT, CellLabels, FieldQuestion, Schema};
+use quorum_data::schema::{ABSENT, CellLabels, Schema};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -11,10 +11,8 @@ pub(super) fn vote_by_field(schema: &Schema, samples: &[CellLabels], rule: &Vote
     let vote_on_cell = |at: usize| {
         let labels = Vec::from_iter(samples.iter().map(|labels| labels[at].clone()));
         let question = &schema.questions[at];
-        let counts_spellings = question.field.rules().counts_spellings;
-        let spell = if counts_spellings { find_commonest_spelling } else { find_shortest_spelling };
-        let vote = vote_by_key(&labels, |label| question.key(label), spell, rule);
-        match vote_without_null(question, &vote, rule) {
+        let vote = vote_by_key(&labels, |label| question.key(label), find_commonest_spelling, rule);
+        match vote_without_null(&vote, rule) {
             Some(VoteRecord { majority, outcome, agreement, .. }) => {
                 VoteRecord { majority, outcome, agreement, ..vote }
             }
@@ -28,12 +26,12 @@ pub(super) fn vote_by_field(schema: &Schema, samples: &[CellLabels], rule: &Vote
 
 /// Null gathers all of its samples in one cluster, while unsure readings scatter. So if it leads without a majority,
 /// the readings vote among themselves. `None` if the `vote` stands.
-pub(super) fn vote_without_null(question: &FieldQuestion, vote: &VoteRecord, rule: &VoteRule) -> Option<VoteRecord> {
+pub(super) fn vote_without_null(vote: &VoteRecord, rule: &VoteRule) -> Option<VoteRecord> {
     let at = vote.clusters.iter().position(|cluster| cluster.example == ABSENT)?;
     let nulls = vote.votes(at);
     let readings_scatter = vote.clusters.len() > 2;
     let leads_without_majority = nulls == vote.votes(0) && 2 * nulls <= vote.answered && readings_scatter;
-    if !question.field.rules().null_needs_majority || !leads_without_majority || !has_quorum(vote, rule) {
+    if !leads_without_majority || !has_quorum(vote, rule) {
         return None;
     }
     let mut readings = vote.clone();

@@ -47,28 +47,12 @@ pub fn find_object(reply: &str) -> Result<Map<String, Value>, String> {
 /// # Errors
 /// As for [`find_object`].
 pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> {
-    if !schema.reads_whole_values() {
-        let object = find_object(reply)?;
-        let values =
-            schema.fields.iter().filter_map(|field| Some((field.name.clone(), field.find_in(&object)?.clone())));
-        return Ok(ReplyFields { values: values.collect(), faults: Vec::new() });
-    }
     // In a reply that is nothing but an object, whatever looks like markup is a part of a value.
-    let keeps_markup = schema.fields.iter().all(|field| field.rules().own_markup);
-    let is_bare = keeps_markup && serde_json::from_str::<Map<String, Value>>(reply).is_ok();
+    let is_bare = serde_json::from_str::<Map<String, Value>>(reply).is_ok();
     let text = if is_bare { reply.to_owned() } else { strip_markup(reply) };
     let Some(mut fields) = schema.read_reply(&text) else { return Err(describe_no_object(&text)) };
-    let checks_all_parts = schema.fields.iter().all(|field| field.rules().checks_all_parts);
-    let has_values = |fields: &ReplyFields| match checks_all_parts {
-        true => !fields.is_blank(schema),
-        false => !fields.values.values().all(Value::is_null),
-    };
     let preface = text.split('{').next().unwrap_or_default().trim();
-    let is_null = fields.values.values().all(Value::is_null);
-    if (is_null && !checks_all_parts || preface.contains("example"))
-        && !preface.is_empty()
-        && refusal::is_refusal(preface)
-    {
+    if preface.contains("example") && refusal::is_refusal(preface) {
         return Err(describe_refusal(preface));
     }
     for field in schema.fields.iter().filter(|field| field.is_free_text()) {
@@ -78,13 +62,13 @@ pub fn find_fields(schema: &Schema, reply: &str) -> Result<ReplyFields, String> 
             let refusal = describe_refusal(text);
             fields.values.shift_remove(&field.name);
             // Beside a refusal, null says nothing about the image.
-            if !has_values(&fields) {
+            if fields.is_blank(schema) {
                 return Err(refusal);
             }
             fields.faults.push(refusal);
         }
     }
-    if checks_all_parts && let Some(refusal) = find_refusal(schema, &fields, &text) {
+    if let Some(refusal) = find_refusal(schema, &fields, &text) {
         return Err(describe_refusal(refusal));
     }
     Ok(fields)

@@ -4,7 +4,7 @@ use super::{QUOTED, describe_refusal, markup, mentions, refusal, short, strip_ma
 use crate::ballot::Ballot;
 use crate::inputs::RunInputs;
 use quorum_cluster::foreign::printable;
-use quorum_core::answer::extract_by;
+use quorum_core::answer::extract;
 use quorum_data::Record;
 
 /// With a higher `rollout.max_new_tokens`, the user expects sentences, such as captions.
@@ -21,7 +21,7 @@ impl Ballot {
         if vote.extract.whole {
             return read_whole_reply(inputs, record, &text).unwrap_or_else(Self::abstention);
         }
-        match extract_by(&text, &vote.extract, vote.rules) {
+        match extract(&text, &vote.extract) {
             Some(answer) => {
                 // A student whose prompt opens a thought cannot imitate a response that never closes one.
                 let response = if vote.open_thought { None } else { Some(text) };
@@ -39,7 +39,7 @@ fn read_whole_reply(inputs: &RunInputs, record: &Record, text: &str) -> Result<B
     let choices = inputs.choices(record);
     let wants_json = choices.is_empty() && record.question.to_lowercase().contains("json");
     let mut text = unwrap_answer(inputs, text, wants_json)?;
-    if inputs.config.data.behaviours().whole_values && !wants_json {
+    if !wants_json {
         text = unwrap_further(inputs, text, |text| !choices.is_empty() && vote_for(text).answer().is_some());
     }
 
@@ -105,7 +105,7 @@ fn unwrap_further(inputs: &RunInputs, mut text: String, is_listed: impl Fn(&str)
 /// Takes the answer out of its box, tags, code fence or JSON object. The error says why there is none.
 fn unwrap_answer(inputs: &RunInputs, text: &str, wants_json: bool) -> Result<String, String> {
     let vote = &inputs.config.vote;
-    let extracted = extract_by(text, &vote.extract, vote.rules).unwrap_or_default();
+    let extracted = extract(text, &vote.extract).unwrap_or_default();
     let text = markup::strip_tags(markup::strip_fence(&extracted));
     if wants_json {
         return Ok(text.trim().to_owned());

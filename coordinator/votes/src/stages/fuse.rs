@@ -6,7 +6,6 @@ use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::lists::VotedList;
 use crate::table::{Pool, Row, Table};
-use quorum_core::config::PoolSection;
 use quorum_core::fusion::voter::Voter;
 use quorum_core::fusion::{Ballot, Evidence, Fuser};
 use quorum_data::without_images;
@@ -27,12 +26,11 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
         return Err(NoSuchTask::new(format!("row {row} was answered by other voters than teacher.voters names")));
     }
     let fixed = Vec::from_iter(voters.iter().map(|voter| voter.weight));
-    let rules = &table.config.pool;
     let names = Vec::from_iter(voters.into_iter().map(|voter| voter.name));
     let assumptions =
         table.pools.iter().flat_map(|pool| pool.values.describe_assumptions(&pool.rows, &names)).collect();
     Ok(Fusion {
-        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, rules, threads)).collect(),
+        questions: table.pools.iter_mut().map(|pool| fuse_pool(pool, &fixed, threads)).collect(),
         by_hand: fixed.iter().map(Option::is_some).collect(),
         voters: names,
         known_labels: 0,
@@ -41,20 +39,20 @@ pub(crate) fn fuse_ballots(table: &mut Table, threads: usize) -> Result<Fusion, 
 }
 
 /// `fixed` has each voter's weight, if that was set by hand.
-fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], rules: &PoolSection, threads: usize) -> Weighed {
+fn fuse_pool(pool: &mut Pool, fixed: &[Option<f32>], threads: usize) -> Weighed {
     let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
     let open_field = pool.open_field();
     // Values that are read from each image are no classes, which one voter could lump together.
-    let has_classes = pool.one_question && !(rules.favours_majority() && open_field.is_some());
-    let mut fuser = Fuser::fit(&ballots, fixed, has_classes, rules, threads);
+    let has_classes = pool.one_question && open_field.is_none();
+    let mut fuser = Fuser::fit(&ballots, fixed, has_classes, threads);
     if pool.values.lists.is_some() {
         fuse_lists(pool, &mut fuser);
     } else {
-        fuse_rows(pool, &fuser, fixed, rules);
+        fuse_rows(pool, &fuser, fixed);
     }
     let name = |answer: usize| pool.answers.name(answer);
     let suspects = Vec::from_iter(fuser.suspects.iter().map(|suspect| suspect.with_names(name)));
-    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects, rules);
+    pool.follow_trusted_voters(&fuser.weighing.weights, &suspects);
 
     let disputed = pool.rows.iter().filter(|row| row.is_disputed());
     Weighed {
@@ -87,33 +85,26 @@ fn fuse_lists(pool: &mut Pool, fuser: &mut Fuser) {
     }
 }
 
-fn fuse_rows(pool: &mut Pool, fuser: &Fuser, fixed: &[Option<f32>], rules: &PoolSection) {
+fn fuse_rows(pool: &mut Pool, fuser: &Fuser, fixed: &[Option<f32>]) {
     let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
     let open_field = pool.open_field();
-    let habits = if rules.favours_majority() { find_habits(&ballots, fuser, fixed) } else { Vec::new() };
+    let habits = find_habits(&ballots, fuser, fixed);
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
-    let tie = rules.favours_majority().then(|| TIE / fixed.len() as f32);
+    let tie = TIE / fixed.len() as f32;
     for row in &mut pool.rows {
         row.own = match open_field {
             Some(_) => fuse_readings(&row.ballots, &fuser.weighing.weights, fixed),
             None => fuser.fuse(&row.ballots),
         };
-        if rules.guards_fusion() {
-            // An answer's number depends on the order of the rows, so it must not decide a tie.
-            row.own
-                .sort_by(|&(a, share_a), &(b, share_b)| share_b.total_cmp(&share_a).then_with(|| name(a).cmp(name(b))));
-        }
-        if rules.favours_majority() {
-            draw_lots(row);
-            discount_unconfirmed(row, &fuser.weighing.weights, &habits);
-        }
+        // An answer's number depends on the order of the rows, so it must not decide a tie.
+        row.own.sort_by(|&(a, share_a), &(b, share_b)| share_b.total_cmp(&share_a).then_with(|| name(a).cmp(name(b))));
+        draw_lots(row);
+        discount_unconfirmed(row, &fuser.weighing.weights, &habits);
         if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
             put_medoid_first(&mut row.own, tie, |answer| question.key(name(answer)));
         }
-        if let Some(tie) = tie {
-            put_majority_first(row, &fuser.weighing.weights, tie);
-        }
+        put_majority_first(row, &fuser.weighing.weights, tie);
     }
 }
 

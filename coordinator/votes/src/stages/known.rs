@@ -5,12 +5,8 @@ use crate::inputs::RunInputs;
 use crate::known::{Review, Summary, warn_of_conflict};
 use crate::table::{Pool, RevisedLabel, Table};
 use crate::teacher_answer::TeacherAnswer;
-use quorum_core::config::PoolSection;
 use quorum_core::pool::selected;
 use std::collections::BTreeMap;
-
-/// This many known labels on rows where the voters differ settle whom to trust.
-const SETTLING: usize = 10;
 
 /// The known labels of a run, applied to one table after another.
 pub(crate) struct KnownStage {
@@ -52,7 +48,7 @@ impl KnownStage {
             if let Some(fusion) = &mut fusion {
                 let weighed = &mut fusion.questions[at];
                 weighed.known_weights = self.review.weights(self.pools + at, &weighed.weighing.weights);
-                settle_doubt(weighed, pool, &table.config.pool);
+                settle_doubt(weighed);
             }
         }
         self.pools += table.pools.len();
@@ -96,11 +92,9 @@ fn select_for_training(pool: &mut Pool, keep: f32) {
     }
 }
 
-/// Withdraws the doubt about whom to trust, once a person has decided enough of the voters' disputes. Under the
-/// newest rules, those of other fields count too.
-fn settle_doubt(weighed: &mut Weighed, pool: &Pool, rules: &PoolSection) {
-    let decided_disputes = pool.rows.iter().filter(|row| row.is_by_person() && row.is_disputed());
-    if weighed.known_weights.is_some() && (rules.weighs_by_labels() || decided_disputes.count() >= SETTLING) {
+/// Withdraws the doubt about whom to trust, once a person's labels have weighed the voters.
+fn settle_doubt(weighed: &mut Weighed) {
+    if weighed.known_weights.is_some() {
         weighed.weighing.doubt = None;
     }
 }

@@ -23,13 +23,12 @@ pub(super) fn fuse_readings(ballots: &[Ballot], weights: &[f32], fixed: &[Option
 }
 
 /// Moves the weighted medoid to the front: the reading with the least edit distance to all of them, among those
-/// whose share is within `tie` of the largest. `fused` has the largest share first. Older rules have no limit
-/// to a tie.
-pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], tie: Option<f32>, key: impl Fn(usize) -> String) {
+/// whose share is within `tie` of the largest. `fused` has the largest share first.
+pub(super) fn put_medoid_first(fused: &mut [(usize, f32)], tie: f32, key: impl Fn(usize) -> String) {
     let compared = &fused[..fused.len().min(MAX_READINGS)];
-    let contenders = compared.iter().take_while(|(_, share)| tie.is_none_or(|tie| fused[0].1 - share < tie)).count();
+    let contenders = compared.iter().take_while(|(_, share)| fused[0].1 - share < tie).count();
     // Two inventions are more like each other than like an absent value, but that is no reason to believe either.
-    if contenders < 2 || tie.is_some() && key(fused[0].0) == ABSENT {
+    if contenders < 2 || key(fused[0].0) == ABSENT {
         return;
     }
     let mut readings = Vec::new();

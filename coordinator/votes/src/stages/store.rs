@@ -30,7 +30,7 @@ struct Sampled<'a> {
 /// A label cannot be tokenised.
 pub(crate) fn to_teacher_answers(table: &Table) -> Result<Vec<(u64, TeacherAnswer)>, NoSuchTask> {
     let voters = Voter::all(table.config).unwrap_or_default();
-    let student = voters.iter().position(|voter| voter.is_start).filter(|_| table.config.pool.counts_spellings());
+    let student = voters.iter().position(|voter| voter.is_start);
     let mut all = Vec::new();
     for pool in &table.pools {
         let is_text = pool.open_field().is_some_and(|field| field.is_free_text());
@@ -176,11 +176,7 @@ impl Writer<'_> {
     fn shorten_ballots(&self, row: &Row) -> Vec<Ballot> {
         let mut ballots = Vec::new();
         for (voter, (stored, numbered)) in row.stored.ballots.iter().zip(&row.ballots).enumerate() {
-            let first = if self.table.config.pool.keeps_spellings() {
-                stored.answers.first().cloned()
-            } else {
-                numbered.answers.first().map(|&(answer, p)| (self.name(row, answer).to_owned(), p))
-            };
+            let first = stored.answers.first().cloned();
             let values = &self.pool.values;
             let misfit = match &values.lists {
                 Some(reader) => match row.lists.iter().find(|list| list.voter == voter) {

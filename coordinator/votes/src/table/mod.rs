@@ -122,11 +122,7 @@ impl<'a> Table<'a> {
         }
         let distinct = if one_question { &rows[..1] } else { rows };
         let all_have_choices = distinct.iter().all(|row| !self.inputs.choices(row.record).is_empty());
-        if all_have_choices && self.config.pool.keeps_spellings() {
-            Sameness::Exact
-        } else {
-            Sameness::Graded(self.inputs.grader(None))
-        }
+        if all_have_choices { Sameness::Exact } else { Sameness::Graded(self.inputs.grader(None)) }
     }
 
     fn add_pool(&mut self, mut rows: Vec<Row<'a>>, one_question: bool) {
@@ -186,14 +182,14 @@ impl<'a> Pool<'a> {
     }
 
     /// Gives each row the image features of its most trusted voter, and its own spellings.
-    pub fn follow_trusted_voters(&mut self, weights: &[f32], suspects: &[Suspect<String>], rules: &PoolSection) {
-        let counts_voters = rules.counts_spellings() && self.open_field().is_some();
+    pub fn follow_trusted_voters(&mut self, weights: &[f32], suspects: &[Suspect<String>]) {
+        let counts_voters = self.open_field().is_some();
         self.weights = weights.to_vec();
         self.seeing_share = self.sum_seeing_weights(weights, suspects);
         self.features_from = self.choose_feature_source(weights);
         for row in &mut self.rows {
             row.features = self.features_from.and_then(|voter| row.ballots.get_mut(voter)?.features.take());
-            if rules.keeps_spellings() && !self.answers.is_exact() && self.values.lists.is_none() {
+            if !self.answers.is_exact() && self.values.lists.is_none() {
                 row.choose_spellings(weights, &self.answers, counts_voters);
             }
         }
@@ -242,7 +238,7 @@ impl<'a> Pool<'a> {
     /// The settings of the pool's steps for these rows. The prior correction removes a bias from a model's scores, and
     /// needs its image features to check the result. On other votes, it would turn false alarms into labels.
     pub fn choose_steps(&self, config: &RunConfig) -> PoolSection {
-        let skips_prior = config.pool.favours_majority() && config.teacher.has_voters() && self.seeing_share <= 0.5;
+        let skips_prior = config.teacher.has_voters() && self.seeing_share <= 0.5;
         PoolSection { prior: if skips_prior { 0.0 } else { config.pool.prior }, ..config.pool.clone() }
     }
 }

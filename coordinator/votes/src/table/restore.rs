@@ -14,7 +14,7 @@ impl Table<'_> {
         for (at, pool) in self.pools.iter_mut().enumerate() {
             let question = without_images(&pool.rows[0].record.question);
             if let Some(weighed) = fusion.and_then(|fusion| find_weights(fusion, at, &question)) {
-                pool.follow_trusted_voters(&weighed.weighing.weights, &weighed.suspects, &self.config.pool);
+                pool.follow_trusted_voters(&weighed.weighing.weights, &weighed.suspects);
             }
             for row in &mut pool.rows {
                 let Some(label) = pooled.get(&row.record.row) else { continue };

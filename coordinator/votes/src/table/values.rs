@@ -49,7 +49,7 @@ impl ValueReader {
     /// without confirming it, so that the cell has a label and stays doubtful.
     pub fn read_all<'a>(&self, ballots: &'a [Ballot]) -> Vec<Labels<'a>> {
         let mut all = Vec::from_iter(ballots.iter().enumerate().map(|(voter, ballot)| self.read(voter, ballot)));
-        let Some(question) = self.question.as_ref().filter(|question| question.field.reads_whole_values()) else {
+        let Some(question) = self.question.as_ref() else {
             return all;
         };
         let labels = Vec::from_iter(all.iter().flat_map(|answers| answers.iter()).map(|(label, _)| label.clone()));
@@ -62,7 +62,7 @@ impl ValueReader {
 
     /// Why a voter's answer is no value in the format of its column, although it would be one in another.
     pub fn explain_misfit(&self, voter: usize, ballot: &Ballot) -> Option<String> {
-        let question = self.question.as_ref().filter(|question| question.field.reads_whole_values())?;
+        let question = self.question.as_ref()?;
         let text = ballot.answer()?;
         match question.interpret(text, self.format(voter)) {
             Reading::Failed(why) => Some(format!("`{}` {why}", printable(text, 80))),
@@ -72,8 +72,7 @@ impl ValueReader {
 
     /// What was assumed in reading these rows. Voters for which it is the same share a sentence.
     pub fn describe_assumptions(&self, rows: &[Row], voters: &[String]) -> Vec<String> {
-        let Some(question) = rows[0].record.field.as_ref().filter(|question| question.field.reads_whole_values())
-        else {
+        let Some(question) = rows[0].record.field.as_ref() else {
             return Vec::new();
         };
         if let Some(lists) = &self.lists {

@@ -9,8 +9,7 @@ mod number;
 mod phrase;
 
 use super::pattern::pattern;
-use super::{RULES, prose};
-use crate::rules::VoteRules;
+use super::prose;
 use serde::{Deserialize, Serialize};
 
 const THOUGHTS: [(&str, &str); 3] =
@@ -32,21 +31,13 @@ pub struct ExtractRule {
 /// Returns the trimmed final answer of a response; `None` if it is missing or empty.
 /// Makes one pass per kind of answer marker.
 pub fn extract(text: &str, rule: &ExtractRule) -> Option<String> {
-    extract_by(text, rule, RULES)
-}
-
-/// Like [`extract`], with the given version of the rules (`vote.rules`).
-pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> {
-    let rules = VoteRules::new(rules);
-    let text = without_thoughts(text);
-    let repaired = rules.repairs_marks.then(|| with_usual_marks(text));
-    let text = repaired.as_deref().unwrap_or(text);
+    let text = &with_usual_marks(without_thoughts(text));
     let (text, tagged) = match tag(text) {
         Some(inner) => (inner, true),
-        None => (text, false),
+        None => (text.as_str(), false),
     };
     let boxed = boxes::last(text);
-    let phrase = if rule.phrase && !tagged { phrase::find(text, rules) } else { None };
+    let phrase = if rule.phrase && !tagged { phrase::find(text) } else { None };
     let found = match (boxed, phrase) {
         // A box after the phrase is the answer that the phrase announces. A phrase after the box overrides the box.
         (Some(found), Some(phrase)) if phrase.at > found.end && boxes::last(&phrase.answer).is_none() => {
@@ -56,7 +47,7 @@ pub fn extract_by(text: &str, rule: &ExtractRule, rules: u32) -> Option<String> 
         (None, Some(phrase)) => Some(phrase.answer),
         (None, None) if tagged => Some(text.to_owned()),
         (None, None) => {
-            let number = if rule.last_number { last_number(&text.replace('−', "-"), rules) } else { None };
+            let number = if rule.last_number { last_number(&text.replace('−', "-")) } else { None };
             number.or_else(|| rule.whole.then(|| text.to_owned()))
         }
     };
@@ -72,8 +63,8 @@ fn with_usual_marks(text: &str) -> String {
 }
 
 /// Returns the last number, or the whole date or telephone number if it is the end of one.
-fn last_number(text: &str, rules: VoteRules) -> Option<String> {
-    let is_last = |found: &regex::Match| rules.keeps_dates_whole && number::last(&text[found.end()..]).is_none();
+fn last_number(text: &str) -> Option<String> {
+    let is_last = |found: &regex::Match| number::last(&text[found.end()..]).is_none();
     let date = prose::digit_groups().find_iter(text).last().filter(is_last);
     date.map(|found| found.as_str()).or_else(|| number::last(text)).map(str::to_owned)
 }

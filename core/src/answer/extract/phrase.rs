@@ -1,7 +1,6 @@
 //! Answers introduced by a phrase: "the answer is", "**Answer:**", "答案是".
 
 use crate::answer::pattern::pattern;
-use crate::rules::VoteRules;
 
 /// An answer, and the byte offset of the phrase that introduces it.
 pub(super) struct StatedAnswer {
@@ -65,21 +64,18 @@ const ENDS: &[&str] = &[
 /// Maximum number of phrase matches to try, starting from the last.
 const MAX_TRIED: usize = 8;
 
-/// Finds the answer that a phrase introduces, using the given version of the rules.
-pub(super) fn find(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
-    let marked = after_mark(text, rules);
-    if !rules.finds_unmarked_answers {
-        return marked;
-    }
-    field(text, rules).or(marked).or_else(|| named_option(text))
+/// Finds the answer that a phrase introduces.
+pub(super) fn find(text: &str) -> Option<StatedAnswer> {
+    let marked = after_mark(text);
+    field(text).or(marked).or_else(|| named_option(text))
 }
 
 /// The value of `"answer"` in JSON, or what follows the heading 【答案】.
-fn field(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
+fn field(text: &str) -> Option<StatedAnswer> {
     let name = pattern!(r#"(?i:"(?:final[_ ])?answer")\s*:|【(?:正确|参考)?答案】"#).find_iter(text).last()?;
     let after = &text[name.end()..];
     let answer = match name.as_str().ends_with(':') {
-        false => announced(after.split('【').next()?, rules)?.to_owned(),
+        false => announced(after.split('【').next()?)?.to_owned(),
         true => match serde_json::Deserializer::from_str(after).into_iter().next()?.ok()? {
             serde_json::Value::Null => return None,
             serde_json::Value::String(answer) => answer,
@@ -101,7 +97,7 @@ fn named_option(text: &str) -> Option<StatedAnswer> {
 }
 
 /// Returns the answer after the last phrase that is followed by one.
-fn after_mark(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
+fn after_mark(text: &str) -> Option<StatedAnswer> {
     let lower = text.to_ascii_lowercase();
     let mut marks: Vec<(usize, usize)> = Vec::new();
     for mark in MARKS {
@@ -110,13 +106,13 @@ fn after_mark(text: &str, rules: VoteRules) -> Option<StatedAnswer> {
     marks.sort_unstable_by(|a, b| b.cmp(a));
     marks.dedup_by_key(|(end, _)| *end);
     marks.iter().take(MAX_TRIED).find_map(|(end, start)| {
-        let answer = announced(text.get(*end..)?, rules)?;
+        let answer = announced(text.get(*end..)?)?;
         Some(StatedAnswer { answer: answer.to_owned(), at: *start })
     })
 }
 
 /// Returns the answer at the start of the text after a phrase, from the same line or the next non-empty one.
-fn announced(after: &str, rules: VoteRules) -> Option<&str> {
+fn announced(after: &str) -> Option<&str> {
     const MARKUP: &[char] = &[':', '：', ' ', '*', '_', '#', '\t', '`', '>'];
     let mut line = "";
     for l in after.lines().take(4) {
@@ -137,14 +133,11 @@ fn announced(after: &str, rules: VoteRules) -> Option<&str> {
     for e in ENDS {
         end = lower.find(e).filter(|i| *i > 0).map_or(end, |i| end.min(i));
     }
-    end = end.min(sentence_end(line, rules));
+    end = end.min(sentence_end(line));
     let answer = line.get(..end)?.trim_matches(|c| matches!(c, '*' | '_' | '`' | ' '));
     // At this point `**B**. Paris` has only its closing asterisks left.
-    let answer = if rules.ends_at_bold_letter && pattern!(r"^\(?[A-Z][.)]?\*\*[.:]? [^ao]").is_match(answer) {
-        answer.split("**").next()?
-    } else {
-        answer
-    };
+    let answer =
+        if pattern!(r"^\(?[A-Z][.)]?\*\*[.:]? [^ao]").is_match(answer) { answer.split("**").next()? } else { answer };
     let answer = answer.trim_end_matches(['.', ',', ';', '!', ' ', '*']);
     let answer = answer.strip_prefix("\\[").and_then(|a| a.strip_suffix("\\]")).unwrap_or(answer).trim();
     (!answer.is_empty()).then_some(answer)
@@ -166,9 +159,9 @@ fn formula(line: &str) -> Option<&str> {
 }
 
 /// Byte offset of the end of the first sentence: a full stop followed by a space and a capital letter.
-fn sentence_end(line: &str, rules: VoteRules) -> usize {
+fn sentence_end(line: &str) -> usize {
     for (i, _) in line.match_indices(". ") {
-        if rules.skips_abbreviations && is_abbreviation(&line[..i], &line[i + 2..]) {
+        if is_abbreviation(&line[..i], &line[i + 2..]) {
             continue;
         }
         let letter = line[..i].chars().next_back().is_some_and(|c| c.is_ascii_uppercase());

@@ -1,5 +1,5 @@
 //! Non-mathematical answers: dates, names, options and sentences.
-//! With `vote.rules` ≥ 2, they are recognised before any evaluation.
+//! They are recognised before any evaluation.
 
 mod chinese;
 mod count;

@@ -118,24 +118,12 @@ pub struct DataSection {
     pub max_image_bytes: u64,
     /// Records with more bytes of text are refused.
     pub max_record_bytes: u64,
-    /// Version of the rules by which files, choices and responses are read, from 1 to 8.
-    /// A run keeps the version that it began with.
-    pub rules: u32,
 }
 
 impl DataSection {
-    /// For each of these choices, the names that are scored. The first is the one that is taught.
-    pub fn spoken(&self, choices: &[Vec<String>]) -> Vec<Vec<String>> {
-        if self.speaks_choices() {
-            choices.iter().map(|listed| names::spoken(listed)).collect()
-        } else {
-            choices.to_vec()
-        }
-    }
-
     /// The name under which each of `choices` is taught.
     pub fn taught_names(&self) -> Vec<String> {
-        self.spoken(&self.choices).into_iter().filter_map(|names| names.into_iter().next()).collect()
+        self.choices.iter().filter_map(|listed| names::spoken(listed).into_iter().next()).collect()
     }
 
     /// The id of the listed answer with this name.
@@ -179,7 +167,6 @@ impl Default for DataSection {
             max_image_pixels: 64 << 20,
             max_image_bytes: 32 << 20,
             max_record_bytes: 4 << 20,
-            rules: crate::rules::data::NEWEST,
         }
     }
 }

@@ -15,20 +15,17 @@ pub struct PoolSection {
     pub neighbours: u32,
     /// Share of the rows of each answer to train on, the most confident first; 1 = all.
     pub keep: f32,
-    /// Version of the rules of fusion, these steps and known labels, from 1 to 6. Those before 4 can fall below a plain
-    /// majority. Stored runs keep theirs.
-    pub rules: u32,
 }
 
 impl Default for PoolSection {
     fn default() -> Self {
-        Self { prior: 0.0, neighbours: 0, keep: 1.0, rules: crate::rules::pool::NEWEST }
+        Self { prior: 0.0, neighbours: 0, keep: 1.0 }
     }
 }
 
 impl PoolSection {
     /// Whether any step is on.
     pub fn is_on(&self) -> bool {
-        *self != Self { rules: self.rules, ..Self::default() }
+        *self != Self::default()
     }
 }

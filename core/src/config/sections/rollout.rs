@@ -69,10 +69,6 @@ pub struct RolloutSection {
     /// Share of prompts also asked with grey images, never for training.
     /// A `blind_agreement_ratio` near 1 means that the model ignores the images. See `objective.blind_weight`.
     pub blind_share: f32,
-    /// Extra prompts, as a share of each step's, that cycle through 256 questions first answered by the initial model.
-    /// The sentinel detects drift from `anchor_kept_ratio`, the share of clear majorities that still hold. Anchors are
-    /// never trained on; with `imitation` they use the teacher's settings. `sentinel.drift` does the same for less.
-    pub anchor_share: f32,
     /// Allow a prompt twice in a step that spans two epochs.
     pub repeats: bool,
 }
@@ -102,7 +98,6 @@ impl Default for RolloutSection {
             truncated: crate::vote::Truncated::AsVoted,
             overlong_buffer: 0,
             blind_share: 0.0,
-            anchor_share: 0.0,
             repeats: false,
         }
     }

@@ -1,7 +1,7 @@
 //! Validates how data is read, and which questions are replayed.
 
 use super::Need;
-use crate::config::{AnswerForm, RunConfig, preset_names};
+use crate::config::{RunConfig, preset_names};
 
 pub(super) fn check_data(config: &RunConfig, need: &mut Need) {
     let presets = preset_names();
@@ -25,12 +25,6 @@ pub(super) fn check_data(config: &RunConfig, need: &mut Need) {
     need(
         low <= 1 << 24,
         &format!("data.min_pixels is {low}: images would be enlarged to more than any model takes; MM-UPT uses 262144"),
-    );
-    need(
-        config.data.answer_form != AnswerForm::Letter
-            || config.data.behaviours().prompts
-            || config.data.template.replace("{question}", "").contains('{'),
-        "data.answer_form = \"letter\" needs a data.template that shows the choices, e.g. \"{question}\\n{choices}\"",
     );
 }
 

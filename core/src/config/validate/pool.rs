@@ -4,7 +4,6 @@ use super::Need;
 use crate::config::RunConfig;
 use crate::config::voters::{Voter, extra_body};
 use crate::reward::RewardSource;
-use crate::rules;
 use std::collections::HashMap;
 
 /// More neighbours than this would average over most of a small pool, and enlarge every row of the ledger.
@@ -17,7 +16,6 @@ pub(super) fn check_pool(config: &RunConfig, need: &mut Need) {
     let pool = &config.pool;
     need(pool.keep > 0.0 && pool.keep <= 1.0, "pool.keep must be above 0 and at most 1; 1 = keep all pseudo-labels");
     need((0.0..=2.0).contains(&pool.prior), "pool.prior must be between 0 and 2; 0 = off, 1 = the full correction");
-    need(rules::pool::is_known(pool.rules), "pool.rules must be from 1 to 6");
     need(pool.neighbours <= MAX_NEIGHBOURS, &format!("pool.neighbours must be at most {MAX_NEIGHBOURS}; 0 = off"));
     need(
         !pool.is_on() || config.teacher.votes(),
@@ -34,10 +32,6 @@ pub(super) fn check_pool(config: &RunConfig, need: &mut Need) {
         "scored choices, voters, known labels and [pool] yield one pseudo-label a question, which only rollout.reward \
          = \"majority\" uses: choose that reward, or set teacher.scores=false, pool.prior=0, pool.neighbours=0 and \
          pool.keep=1",
-    );
-    need(
-        config.teacher.samples > 0 || !config.imitates() || config.rollout.anchor_share == 0.0,
-        "rollout.anchor_share needs votes: set teacher.samples, e.g. to 16",
     );
     need(
         !(config.teacher.scores || config.eval.scores) || !config.vote.open_thought,
@@ -69,17 +63,12 @@ fn check_voters(config: &RunConfig, need: &mut Need) {
     }
     need(teacher.every == 0, "voters answer once, before the first step: set teacher.every=0");
     need(teacher.views == 1, "voters see each image as it is: set teacher.views=1");
-    need(config.vote.behaviours().resolves_choices, "teacher.voters (--voter) needs vote.rules = 2");
     need(!config.vote.by_program(), "vote.extract_command cannot read the responses of voters: remove it, or --voter");
 }
 
 pub(super) fn check_choices(config: &RunConfig, need: &mut Need) {
     let lists = &config.data.choices;
     need(lists.len() != 1, "data.choices (--choices) has one answer, but needs two or more: write one answer a line");
-    need(
-        lists.is_empty() || config.vote.behaviours().resolves_choices,
-        "data.choices (--choices) needs vote.rules = 2",
-    );
     need(
         config.data.choice_ids.is_empty() || config.data.choice_ids.len() == lists.len(),
         "data.choice_ids needs one id for each answer of data.choices, or none",

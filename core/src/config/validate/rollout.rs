@@ -2,7 +2,6 @@
 
 use super::Need;
 use crate::config::{MOST_LAG, ObjectiveKind, RunConfig};
-use crate::rules;
 
 pub(super) fn check_rollout(config: &RunConfig, need: &mut Need) {
     need(config.rollout.prompts_per_step > 0, "rollout.prompts_per_step must be at least 1");
@@ -29,7 +28,6 @@ pub(super) fn check_rollout(config: &RunConfig, need: &mut Need) {
         "rollout.overlong_buffer must not exceed rollout.max_new_tokens; 0 switches it off",
     );
     need((0.0..=1.0).contains(&config.rollout.blind_share), "rollout.blind_share must be between 0 and 1; 0 = none");
-    need((0.0..=1.0).contains(&config.rollout.anchor_share), "rollout.anchor_share must be between 0 and 1; 0 = none");
     need(
         config.rollout.reward_seconds > 0.0 && config.rollout.reward_seconds <= 1e6,
         "rollout.reward_seconds must be above 0, at most 1,000,000",
@@ -61,8 +59,6 @@ pub(super) fn check_vote(config: &RunConfig, need: &mut Need) {
         config.vote.min_votes <= config.rollout.group_size || !config.objective.kind.samples(),
         "vote.min_votes must not exceed rollout.group_size: no group could ever be rewarded",
     );
-    need(rules::data::is_known(config.data.rules), "data.rules must be from 1 to 8");
-    need(rules::vote::is_known(config.vote.rules), "vote.rules must be 1 or 2");
     need(
         (0.0..=1.0).contains(&config.vote.min_answered),
         "vote.min_answered must lie in 0..1: the share of a group's samples that must have an answer; 0 switches it \

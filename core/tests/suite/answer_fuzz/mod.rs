@@ -66,30 +66,6 @@ fn work_is_bounded_by_length_and_verdicts_are_an_equivalence() {
     assert_none(wrong);
 }
 
-/// Uses the rules of stored runs, and ignores the test's environment settings. `quorum grade` shows which keys changed.
-#[test]
-fn keys_of_random_answers_stay() {
-    let mut rng = ChaCha8Rng::seed_from_u64(4);
-    let mut last = String::from("\\frac{1}{2}");
-    let mut found = String::new();
-    for block in 0..80 {
-        let mut hash = blake3::Hasher::new();
-        for _ in 0..500 {
-            last = hostile(&mut rng, &last);
-            let size = 1 + below(&mut rng, 7);
-            let expression = tree(&mut rng, size).written();
-            for (answer, notation) in
-                [(&last, Notation::Common), (&last, Notation::Wide), (&expression, Notation::Wide)]
-            {
-                hash.update(Grader::new(notation, 1).read(answer).map_or(String::new(), |read| read.key).as_bytes());
-                hash.update(&[0]);
-            }
-        }
-        found += &format!("{block} {}\n", hash.finalize().to_hex().split_at(16).0);
-    }
-    crate::snapshot::frozen("random-answers", &found);
-}
-
 /// Asserts that there are no failures, listing the shortest first.
 fn assert_none(mut wrong: Vec<String>) {
     wrong.sort_by_key(String::len);

@@ -20,7 +20,6 @@ const BOUNDS: &[(&str, &str, &str, &str)] = &[
     ("", "vote.band_low vote.band_high", "0 1", "-0.1 1.1"),
     ("rollout.blind_share=0.1", "objective.negative_below objective.blind_weight", "0 1", "-0.1 1.1"),
     ("", "objective.blind_weight", "1", "0.5"),
-    ("", "rollout.anchor_share", "0 1", "-0.1 1.1"),
     ("teacher.samples=8", "objective.negative_below", "0 0.5", "1.1"),
     ("teacher.samples=8 objective.kind=imitation", "objective.negative_below", "0", "0.5"),
     ("objective.kind=dpo rollout.blind_share=1", "objective.blind_weight", "1", "0.5"),
@@ -166,7 +165,7 @@ fn files_with_an_empty_section_or_both_lengths() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let resolved = |text: &str| {
         std::fs::write(file.path(), format!("model.path = 'M'\ndata.train = 'D'\n{text}")).unwrap();
-        config::load_resolved(file.path(), &[])
+        config::Loader { rewrite: |_, _| Ok(()) }.load_resolved(file.path(), &[])
     };
     assert_eq!(resolved("[run]\nsteps = 0\nepochs = 3").unwrap().run.epochs, 3.0);
     assert!(matches!(resolved("[qqqqqqqq]"), Err(ConfigError::UnknownKey { key, .. }) if key == "qqqqqqqq"));

@@ -1,5 +1,5 @@
 use crate::snapshot::frozen;
-use quorum_core::answer::{ExtractRule, Grader, Notation, RULES, extract_by};
+use quorum_core::answer::{ExtractRule, Grader, Notation, extract};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -19,21 +19,12 @@ fn in_a_line(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n")
 }
 
-/// Snapshots the results under version 1 of the rules, on which stored runs depend, and in a second file those that the
-/// newest version changes.
-fn frozen_by_rules(name: &str, inputs: &[String], result: impl Fn(&str, u32) -> String) {
-    let mut first = String::new();
-    let mut changed = String::new();
+fn freeze_results(name: &str, inputs: &[String], result: impl Fn(&str) -> String) {
+    let mut results = String::new();
     for input in inputs {
-        let old = result(input, 1);
-        let new = result(input, RULES);
-        writeln!(first, "{} → {old}", in_a_line(input)).unwrap();
-        if old != new {
-            writeln!(changed, "{} → {new}", in_a_line(input)).unwrap();
-        }
+        writeln!(results, "{} → {}", in_a_line(input), result(input)).unwrap();
     }
-    frozen(name, &first);
-    frozen(&format!("{name}-changed"), &changed);
+    frozen(name, &results);
 }
 
 #[test]
@@ -43,8 +34,8 @@ fn keys_of_answers_stay() {
     all.extend(texts("grading/grading_pairs.jsonl", &["a", "b"]));
     all.extend(fixture("answers/odd.txt").lines().map(str::to_owned));
     assert!(all.len() > 8000, "{}", all.len());
-    frozen_by_rules("answers", &Vec::from_iter(all), |answer, rules| {
-        let key = |notation| Grader::new(notation, rules).read(answer).map_or_else(|| "–".to_owned(), |read| read.key);
+    freeze_results("answers", &Vec::from_iter(all), |answer| {
+        let key = |notation| Grader::from(notation).read(answer).map_or_else(|| "–".to_owned(), |read| read.key);
         let wide = key(Notation::Wide);
         let common = key(Notation::Common);
         let common = if common == wide { String::new() } else { format!(" | {common}") };
@@ -57,8 +48,8 @@ fn answers_taken_out_of_responses_stay() {
     let mut all = texts("answers/cases.jsonl", &["text", "response"]);
     let unescaped = |line: &str| line.replace("\\\\", "\0").replace("\\n", "\n").replace('\0', "\\");
     all.extend(fixture("answers/responses.txt").lines().map(unescaped));
-    frozen_by_rules("extracted", &all, |text, version| {
-        let by = |phrase, last_number, whole| extract_by(text, &ExtractRule { phrase, last_number, whole }, version);
+    freeze_results("extracted", &all, |text| {
+        let by = |phrase, last_number, whole| extract(text, &ExtractRule { phrase, last_number, whole });
         let rules = [by(false, false, false), by(true, false, false), by(true, true, false), by(false, true, true)];
         let mut shown: Vec<String> = rules.map(|a| a.map_or_else(|| "–".to_owned(), |a| in_a_line(&a))).into();
         shown.dedup();

@@ -1,7 +1,6 @@
-//! Fusion under today's rules, with voters that mislead a plain weighted mean.
+//! Fusion with voters that mislead a plain weighted mean.
 
 use super::*;
-use quorum_core::config::PoolSection;
 
 struct Outcome {
     fuser: Fuser,
@@ -12,7 +11,7 @@ struct Outcome {
 fn fuse_all(voters: &[&Vec<Ballot>]) -> Outcome {
     let rows = Vec::from_iter((0..voters[0].len()).map(|row| Vec::from_iter(voters.iter().map(|v| v[row].clone()))));
     let rows = Vec::from_iter(rows.iter().map(Vec::as_slice));
-    let fuser = Fuser::fit(&rows, &vec![None; voters.len()], true, &PoolSection::default(), 1);
+    let fuser = Fuser::fit(&rows, &vec![None; voters.len()], true, 1);
     let labels = Vec::from_iter(rows.iter().map(|row| fuser.fuse(row)[0]));
     let right = (0..rows.len()).filter(|&row| labels[row].0 == truth(row)).count() as f64 / rows.len() as f64;
     Outcome { fuser, right, least_confidence: labels.iter().map(|label| label.1).fold(1.0, f32::min) }

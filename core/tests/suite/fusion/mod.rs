@@ -40,12 +40,12 @@ fn seeing(mut ballots: Vec<Ballot>, name: &str, group: impl Fn(usize) -> usize) 
 fn fused(voters: &[&Vec<Ballot>], fixed: &[Option<f32>]) -> (Weighing, f64) {
     let rows = Vec::from_iter((0..voters[0].len()).map(|row| Vec::from_iter(voters.iter().map(|v| v[row].clone()))));
     let fixed = if fixed.is_empty() { vec![None; voters.len()] } else { fixed.to_vec() };
-    let weighed = |threads| weigh(&Vec::from_iter(rows.iter().map(Vec::as_slice)), &fixed, true, threads);
-    let weighing = weighed(1);
-    assert_eq!(weighing, weighed(3));
+    let weighed = |threads| Fuser::fit(&Vec::from_iter(rows.iter().map(Vec::as_slice)), &fixed, true, threads);
+    let fuser = weighed(1);
+    let weighing = fuser.weighing.clone();
+    assert_eq!(weighing, weighed(3).weighing);
     assert!((weighing.weights.iter().sum::<f32>() - 1.0).abs() < 1e-6, "{weighing:?}");
-    let is_right =
-        |(i, row): &(usize, &Vec<Ballot>)| fuse(row, &weighing.weights).first().is_some_and(|a| a.0 == truth(*i));
+    let is_right = |(i, row): &(usize, &Vec<Ballot>)| fuser.fuse(row).first().is_some_and(|a| a.0 == truth(*i));
     let right = rows.iter().enumerate().filter(is_right).count() as f64 / rows.len() as f64;
     (weighing, right)
 }

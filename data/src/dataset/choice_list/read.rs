@@ -6,7 +6,6 @@ use crate::dataset::formats::{TextFile, workbook_as_csv};
 use crate::dataset::kinds::{Kind, kind_of};
 use crate::dataset::split_names::separate_split;
 use crate::error::DataError;
-use quorum_core::rules::DataRules;
 use std::io::Read;
 use std::path::Path;
 
@@ -66,27 +65,6 @@ impl ChoiceList {
         }
         Ok(Self { answers: names.into_iter().map(|name| vec![name]).collect(), ids: Vec::new() })
     }
-
-    /// Reads a list with its bullets, headings, colours and unsorted folders, as a stored run may have it.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
-    pub fn read_with_decorations(path: &Path) -> Result<Self, String> {
-        if let Some(names) = folder_names(path) {
-            return Ok(Self::from_names(names));
-        }
-        let text = text(path)?;
-        let extension = extension(path);
-        structured::read(&text, &extension).unwrap_or_else(|| lines::read(&text, &extension))
-    }
-
-    /// Reads a file as `data.rules` 1 and 2 do: every line is an answer, whatever it holds.
-    ///
-    /// # Errors
-    /// It is not text, or a quote is not closed.
-    pub fn read_literally(path: &Path) -> Result<Self, String> {
-        Ok(Self { answers: lines::cells(&text(path)?)?.into_iter().map(lines::filled).collect(), ids: Vec::new() })
-    }
 }
 
 /// The class folders, if the path is a folder or `FOLDER#SPLIT`.
@@ -119,7 +97,7 @@ fn text(path: &Path) -> Result<String, String> {
     if kind_of(path) == Some(Kind::Sheet) {
         return workbook_as_csv(path).map_err(why);
     }
-    let file = TextFile::open(path, DataRules::for_choice_lists()).map_err(why)?;
+    let file = TextFile::open(path).map_err(why)?;
     let mut text = String::new();
     let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));
     let text = text.trim_start_matches('\u{feff}');

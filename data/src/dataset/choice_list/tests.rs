@@ -125,7 +125,6 @@ fn a_folder_lists_its_classes() {
 fn earlier_rules_take_every_line_as_it_is_and_the_size_limit_is_named() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "id,name\n0,oak\n1,elm").unwrap();
-    assert_eq!(described(&ChoiceList::read_literally(file.path()).unwrap()), "id/name|0/oak|1/elm");
     assert!(read(&b"oak\n".repeat(300_000)).unwrap_err().contains("1 MiB"));
 }
 
@@ -172,5 +171,4 @@ fn a_folder_of_unsorted_images_is_no_class() {
         std::fs::create_dir(dir.path().join(folder)).unwrap();
     }
     assert_eq!(described(&ChoiceList::read(dir.path()).unwrap()), "new|used");
-    assert_eq!(ChoiceList::read_with_decorations(dir.path()).unwrap().answers.len(), 4);
 }

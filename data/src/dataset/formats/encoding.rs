@@ -4,7 +4,6 @@
 use crate::error::DataError;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use quorum_core::rules::DataRules;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
@@ -29,14 +28,14 @@ impl Read for At {
 }
 
 impl TextFile {
-    pub fn open(path: &Path, rules: DataRules) -> Result<Arc<Self>, DataError> {
+    pub fn open(path: &Path) -> Result<Arc<Self>, DataError> {
         let io = |e| DataError::io(path, e);
         let mut this = Self { path: path.to_path_buf(), converted: None, note: None };
         let mut reader = this.reader(0).map_err(io)?;
         let start = reader.fill_buf().map_err(io)?;
         let encoding = match find_utf16(start) {
             Some(encoding) => encoding,
-            None if start.starts_with(BOM) || !rules.dialects => UTF_8,
+            None if start.starts_with(BOM) => UTF_8,
             None => detect(reader).map_err(io)?.ok_or_else(|| DataError::Format {
                 path: path.to_path_buf(),
                 format: "text",
@@ -44,9 +43,6 @@ impl TextFile {
             })?,
         };
         if encoding != UTF_8 {
-            if !rules.dialects {
-                return Err(DataError::Encoding { path: this.path });
-            }
             this.converted = Some(Arc::new(convert(path, encoding).map_err(io)?));
         }
         let guessed = "the file is not UTF-8 and is read as Windows-1252; if characters look wrong, save it as UTF-8";

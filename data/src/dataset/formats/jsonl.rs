@@ -23,8 +23,6 @@ const SCHEMA_OBJECTS: usize = 100;
 struct Json {
     text: Arc<TextFile>,
     is_list: bool,
-    /// Whether blank lines have row numbers.
-    numbers_blanks: bool,
     /// Longest object, bytes.
     max: u64,
 }
@@ -40,11 +38,11 @@ struct Unparsed {
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let io = |e| DataError::io(path, e);
-    let text = TextFile::open(path, options.rules())?;
+    let text = TextFile::open(path)?;
     let mut reader = text.reader(0).map_err(io)?;
     let start = reader.fill_buf().map_err(io)?;
     let is_list = is_list(start) || whole::wraps_a_list(&text, start).map_err(io)?;
-    let json = Json { text, is_list, numbers_blanks: !options.rules().rows, max: options.max_row_bytes() };
+    let json = Json { text, is_list, max: options.max_row_bytes() };
     let mut header = Header { notes: Vec::from_iter(json.text.note.clone()), ..Header::default() };
     let mut seen = 0;
     let mut cut = false;
@@ -60,9 +58,6 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
                 seen += 1;
             }
             Err(e) => cut |= e.is_eof(),
-        }
-        if seen == SCHEMA_OBJECTS && !options.rules().columns {
-            break;
         }
     }
     if seen == 0 && cut {
@@ -87,9 +82,6 @@ impl Json {
         });
         let filled =
             all.filter(|l| !matches!(l, Ok(Unparsed { text: Some(text), .. }) if text.trim_ascii().is_empty()));
-        if self.numbers_blanks {
-            return Ok(Box::new(filled));
-        }
         Ok(Box::new(filled.zip(0..).map(|(line, number)| Ok(Unparsed { number, ..line? }))))
     }
 }

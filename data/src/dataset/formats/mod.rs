@@ -107,7 +107,7 @@ type Opened = Result<(Box<dyn TableReader>, Header), DataError>;
 
 pub(super) fn open(path: &Path, kind: Kind, options: &OpenOptions) -> Opened {
     match kind {
-        Kind::Parquet => parquet_file::open(path, options),
+        Kind::Parquet => parquet_file::open(path),
         Kind::Jsonl | Kind::Json => jsonl::open(path, options),
         Kind::Csv => csv::open(path, options),
         Kind::Arrow => arrow::open(path),

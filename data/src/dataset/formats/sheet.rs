@@ -41,10 +41,10 @@ struct Workbook {
 
 impl Workbook {
     /// The file must have passed [`check_archive`].
-    fn open(path: &Path, request: &SheetRequest) -> Result<Self, Box<dyn Error>> {
+    fn open(path: &Path) -> Result<Self, Box<dyn Error>> {
         let mut archive = zip::ZipArchive::new(BufReader::new(File::open(path)?))?;
         let settings = archive.by_name("xl/workbook.xml").ok().and_then(|part| io::read_to_string(part).ok());
-        let may_have_false_zeros = !request.trusts_zeros && settings.is_some_and(|xml| xml.contains(NOT_COMPUTED));
+        let may_have_false_zeros = settings.is_some_and(|xml| xml.contains(NOT_COMPUTED));
         Ok(Self { reader: calamine::open_workbook(path)?, may_have_false_zeros })
     }
 }
@@ -58,8 +58,6 @@ pub struct SheetRequest {
     text_columns: Vec<String>,
     /// Programs disagree on the day of a negative serial number, and Excel shows none.
     marks_negative_dates: bool,
-    /// Whether a formula's result of 0 counts even if no spreadsheet has computed it.
-    trusts_zeros: bool,
     /// The only sheet to read. If the workbook lacks it, the table is empty.
     name: Option<String>,
     /// The sheets of lists, which are not the table of their documents.
@@ -106,7 +104,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let mut rows = rows.into_iter().skip(above);
     let names = Names::from_row(&rows.next().unwrap_or_default().1);
     let mut rows: Vec<_> = rows.filter(|(_, cells)| !names.is_repeated_by(cells)).collect();
-    rows.iter_mut().filter(|_| options.rules().rows).for_each(|(_, cells)| grid::trim(cells));
+    rows.iter_mut().for_each(|(_, cells)| grid::trim(cells));
     let columns = names.columns(rows.first().map_or(&[], |(_, cells)| cells));
     Ok((
         Box::new(Sheet { path: path.to_path_buf(), names, rows, shown }),
@@ -143,8 +141,7 @@ impl SheetRequest {
         Self {
             number_columns: amounts.map(|field| field.name.clone()).collect(),
             text_columns: texts.map(|field| field.name.clone()).collect(),
-            marks_negative_dates: schema.rules().checks_all_parts,
-            trusts_zeros: !schema.rules().checks_all_parts,
+            marks_negative_dates: true,
             name: None,
             lists: schema.list_tables().into_iter().map(|table| table.name).collect(),
         }
@@ -158,8 +155,7 @@ impl SheetRequest {
         Self {
             number_columns,
             text_columns: texts.map(|(_, heading)| heading.clone()).collect(),
-            marks_negative_dates: table.field.rules().checks_all_parts,
-            trusts_zeros: !table.field.rules().checks_all_parts,
+            marks_negative_dates: true,
             name: Some(table.name.clone()),
             lists: Vec::new(),
         }
@@ -188,7 +184,7 @@ impl SheetRequest {
         let options = OpenOptions { sheet: self, ..OpenOptions::default() };
         guarded(path, "an Excel workbook", || {
             check_archive(path, &mut Vec::new())?;
-            let mut book = Workbook::open(path, &options.sheet)?;
+            let mut book = Workbook::open(path)?;
             let mut sheets = list_sheets(&book, &options.sheet);
             if sheets.len() < 2 {
                 return Ok(Vec::new());
@@ -202,7 +198,7 @@ impl SheetRequest {
 }
 
 fn takes_shown_text(field: &SchemaField) -> bool {
-    field.is_free_text() && field.rules().checks_all_parts
+    field.is_free_text()
 }
 
 fn convert_sheet(path: &Path, sheet: SheetRequest, convert_cell: fn(&str) -> &str) -> Result<Worksheet, DataError> {
@@ -259,7 +255,7 @@ fn check_archive(path: &Path, notes: &mut Vec<String>) -> Result<(), Box<dyn Err
 
 /// If no sheet has an expected column, the first that is not empty.
 fn first_sheet(path: &Path, options: &OpenOptions, notes: &mut Vec<String>) -> Result<FoundSheet, Box<dyn Error>> {
-    let mut book = Workbook::open(path, &options.sheet)?;
+    let mut book = Workbook::open(path)?;
     let sheets = list_sheets(&book, &options.sheet);
     let mut best = FoundSheet::default();
     let mut left = MAX_BYTES;

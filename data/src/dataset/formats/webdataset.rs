@@ -11,7 +11,6 @@ use crate::dataset::name::quoted;
 use crate::dataset::walk::is_system_folder;
 use crate::error::DataError;
 use crate::fault::Fault;
-use quorum_core::rules::DataRules;
 use quorum_core::text::count;
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
@@ -46,8 +45,7 @@ struct Shard {
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let file = File::open(path).map_err(|e| DataError::io(path, e))?;
-    let (samples, notes) =
-        guarded(path, "a WebDataset shard", || check(&file).and_then(|()| index(path, options.rules())))?;
+    let (samples, notes) = guarded(path, "a WebDataset shard", || check(&file).and_then(|()| index(path)))?;
     let shard = Shard { path: path.into(), file, samples, options: options.clone() };
     let mut columns = Vec::new();
     for row in shard.samples.iter().filter_map(|sample| shard.row(sample, false).ok()) {
@@ -77,7 +75,7 @@ fn check(file: &File) -> Result<(), Box<dyn Error>> {
 }
 
 /// The samples of an archive, and notes on the files that are left out or joined.
-fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Box<dyn Error>> {
+fn index(path: &Path) -> Result<(Vec<Sample>, Vec<String>), Box<dyn Error>> {
     let mut files = Vec::new();
     let mut ranges = HashMap::new();
     let mut left_out = Vec::new();
@@ -90,7 +88,7 @@ fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Bo
         let base = name.rsplit('/').next().unwrap_or_default();
         let is_hidden = |part: &str| is_system_folder(part) || part.starts_with('.') && !matches!(part, "." | "..");
         let suffix = base.split_once('.').filter(|(stem, _)| !stem.is_empty()).map(|(_, suffix)| suffix.to_owned());
-        let Some(suffix) = suffix.filter(|_| !rules.folders || !name.split('/').any(is_hidden)) else {
+        let Some(suffix) = suffix.filter(|_| !name.split('/').any(is_hidden)) else {
             left_out.push(name);
             continue;
         };
@@ -105,7 +103,7 @@ fn index(path: &Path, rules: DataRules) -> Result<(Vec<Sample>, Vec<String>), Bo
         }
     }
     let mut samples = grouped(files);
-    if rules.folders && samples.iter().any(|sample| sample.images().count() > 1 && sample.has_dotted_names()) {
+    if samples.iter().any(|sample| sample.images().count() > 1 && sample.has_dotted_names()) {
         samples = samples.into_iter().flat_map(Sample::by_whole_names).collect();
     }
     let is_joined = |sample: &&Sample| sample.images().count() > 1 && sample.images().count() == sample.members.len();

@@ -36,12 +36,10 @@ fn assert_asks(data: &Dataset, rounded: &str, lettered: &str) {
 #[test]
 fn the_query_is_asked_without_repeating_its_unit_or_options() {
     let rounded = format!("{ROUNDED}\nDecimal places in the answer: 1");
-    for rules in ["data.rules=1", "data.rules=3"] {
-        let section = preset("mathvista", &[rules]).data;
-        assert_asks(&read_without(&[], &section), &rounded, LETTERED);
-        assert_asks(&read_without(&["question"], &section), &rounded, LETTERED);
-        assert_asks(&read_without(&["unit", "precision"], &section), ROUNDED, LETTERED);
-    }
+    let section = preset("mathvista", &[]).data;
+    assert_asks(&read_without(&[], &section), &rounded, LETTERED);
+    assert_asks(&read_without(&["question"], &section), &rounded, LETTERED);
+    assert_asks(&read_without(&["unit", "precision"], &section), ROUNDED, LETTERED);
 }
 
 #[test]

@@ -152,17 +152,3 @@ fn system_and_options_survive_being_written_and_count_in_digests() {
     assert_eq!(open(&dir.path().join("x.parquet")).unwrap().records(), data.records());
     assert_ne!(data.shown_digest(), rows(&[row("T")]).shown_digest());
 }
-
-#[test]
-fn version_1_of_the_rules_reads_as_it_always_did() {
-    let (_dir, path) = jsonl(&[
-        r#"{"prompt": [{"role": "system", "content": "S"}, {"role": "user", "content": "Q"}], "file": "a.png", "choices": ["x", "y"], "answer": 1}"#,
-        r#"{"prompt": "<video>R", "answer": "['a', 'b']"}"#,
-    ]);
-    let data = open_with_preset("", &path, &["data.rules=1"]).unwrap();
-    assert_eq!(
-        questions(&data),
-        [ReadRow::new("S\n\nQ", 0, Some("1")), ReadRow::new("<video>R", 0, Some("['a', 'b']"))]
-    );
-    assert_eq!(questions(&open(&path).unwrap()), [ReadRow::new("<image>Q\n(A) x\n(B) y", 1, Some("B"))]);
-}

@@ -5,7 +5,6 @@ use crate::schema::read::chars::normalize;
 use crate::schema::read::number::read_number;
 use crate::schema::read::{Context, Meanings};
 use crate::schema::{ABSENT, ColumnType};
-use quorum_core::rules::DataRules;
 use quorum_core::spelling::names::natural;
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -56,10 +55,10 @@ impl ListedNames {
 
 /// Whether a text is a listed string with further zeros, as the version or clause `1.10` is beside `1.1`. Tools only
 /// drop such zeros, or add them to a whole number.
-pub(super) fn is_other_version(text: &str, name: &str, rules: DataRules) -> bool {
+pub(super) fn is_other_version(text: &str, name: &str) -> bool {
     let has_decimals = name.parse::<f64>().is_ok_and(|number| number > 1.0 && number.fract() != 0.0);
     let adds_zeros = text.strip_prefix(name).is_some_and(|rest| rest.starts_with('0'));
-    rules.checks_surroundings && has_decimals && adds_zeros
+    has_decimals && adds_zeros
 }
 
 fn list_forms(name: &str) -> [Option<String>; 3] {
@@ -113,7 +112,7 @@ impl ValueKind for Listed {
         let is_other_number = self.values[0].is_number() && !self.names.places[0].contains_key(text);
         let at = if is_other_number { self.find_number(text, context) } else { self.names.find(text) };
         let at = at.ok_or("")?;
-        if is_other_version(text, &self.names.all[at], context.field.rules) && self.column_type() == ColumnType::Text {
+        if is_other_version(text, &self.names.all[at]) && self.column_type() == ColumnType::Text {
             return Err("".into());
         }
         Ok(Meanings::only(self.names.all[at].clone()))

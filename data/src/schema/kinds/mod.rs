@@ -16,7 +16,6 @@ pub(crate) use text::{is_exact, restore_identifier};
 
 use super::read::{Context, Meanings, Notation, quote};
 use super::{ColumnType, FieldKind};
-use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::fmt;
@@ -128,7 +127,7 @@ pub(crate) fn plain_text(value: &Value) -> String {
 pub(super) struct Behaviour(Arc<dyn ValueKind>);
 
 impl Behaviour {
-    pub fn new(kind: &FieldKind, rules: DataRules) -> Self {
+    pub fn new(kind: &FieldKind) -> Self {
         Self(match kind {
             FieldKind::Text => Arc::new(text::Text),
             FieldKind::Number => Arc::new(number::Amount { is_whole: false }),
@@ -138,7 +137,7 @@ impl Behaviour {
             FieldKind::DateTime => Arc::new(date::Date { has_time: true }),
             FieldKind::Time => Arc::new(time::Time),
             FieldKind::Enumeration(values) => Arc::new(listed::Listed::new(values)),
-            FieldKind::Tags(names) => Arc::new(tags::Tags::new(names, rules)),
+            FieldKind::Tags(names) => Arc::new(tags::Tags::new(names)),
             FieldKind::List(items) => Arc::new(list::List(items.clone())),
         })
     }

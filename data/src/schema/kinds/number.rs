@@ -52,7 +52,7 @@ impl ValueKind for Amount {
 
     fn read(&self, text: &str, context: &Context) -> Result<Meanings, Cow<'static, str>> {
         let has_lost_digits = || pattern!(r"[.,][0-9]+[eE]\+?1[6-8]$").is_match(text).unwrap_or(false);
-        if self.is_whole && context.field.rules.checks_surroundings && has_lost_digits() {
+        if self.is_whole && has_lost_digits() {
             return Err("it has lost digits as a floating-point number".into());
         }
         Ok(read_number(text, context)?)

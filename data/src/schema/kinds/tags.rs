@@ -5,7 +5,6 @@ use super::listed::{ListedNames, is_other_version};
 use super::{PUNCTUATION_TOKENS, ValueKind, plain_text};
 use crate::schema::read::{Context, Meanings, Reading, quote, read_placeholder};
 use crate::schema::{ABSENT, NO, YES};
-use quorum_core::rules::DataRules;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
@@ -15,12 +14,11 @@ pub const NO_TAGS: &str = "none of these";
 pub(super) struct Tags {
     names: ListedNames,
     cell: Boolean,
-    rules: DataRules,
 }
 
 impl Tags {
-    pub fn new(names: &[String], rules: DataRules) -> Self {
-        Self { names: ListedNames::new(names.to_vec()), cell: Boolean::new(), rules }
+    pub fn new(names: &[String]) -> Self {
+        Self { names: ListedNames::new(names.to_vec()), cell: Boolean::new() }
     }
 
     /// The tags in a cell such as `["a", "b"]`, `['a', 'b']` or `a; b`.
@@ -81,7 +79,7 @@ impl ValueKind for Tags {
         };
         let mut labels = vec![NO.to_owned(); self.names.all.len()];
         for text in &given {
-            match self.names.find(text).filter(|at| !is_other_version(text, &self.names.all[*at], self.rules)) {
+            match self.names.find(text).filter(|at| !is_other_version(text, &self.names.all[*at])) {
                 Some(at) => labels[at] = YES.to_owned(),
                 None if says_no_tags(text) => {}
                 None => {

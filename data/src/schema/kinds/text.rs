@@ -59,7 +59,7 @@ impl ValueKind for Text {
             return Err("a tool has written it as a number, and may have lost digits".into());
         }
         let is_garbled = pattern!(r"\x00[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}").is_match(text).unwrap_or(false);
-        if is_garbled && context.field.rules.checks_surroundings {
+        if is_garbled {
             return Err("it has a broken escape in place of a letter".into());
         }
         if text == context.field.question {

@@ -47,17 +47,16 @@ impl ItemSchema {
         if text.len() > MAX_BYTES {
             return Err(too_long(format!("{MAX_BYTES} bytes")));
         }
-        let rules = self.schema.rules();
-        let mut nodes = find_list(text, rules)?.items;
+        let mut nodes = find_list(text)?.items;
         if nodes.len() > MAX_ITEMS {
             return Err(too_long(format!("{MAX_ITEMS} items")));
         }
-        if nodes.iter().any(|node| node.is_ellipsis(rules)) {
+        if nodes.iter().any(|node| node.is_ellipsis()) {
             return Err("it leaves items out".to_owned());
         }
-        if rules.checks_all_parts && self.has_objects {
+        if self.has_objects {
             for node in &mut nodes {
-                node.decode_object(rules);
+                node.decode_object();
                 self.schema.decode_objects(&self.schema.members, node);
             }
         }
@@ -67,14 +66,13 @@ impl ItemSchema {
 
     /// A list without its entries that are no items, and their number. `None` if it has none, or nothing else.
     pub(crate) fn leave_out_notes(&self, text: &str) -> Option<(String, usize)> {
-        let rules = self.schema.rules();
         // A list that can be read as it is has no notes.
         self.split_items(text).err()?;
-        let found = find_list(text, rules).ok().filter(|found| self.has_objects && found.key.is_none())?;
+        let found = find_list(text).ok().filter(|found| self.has_objects && found.key.is_none())?;
         let is_note = |node: &Node| {
             let mut decoded = node.clone();
-            decoded.decode_object(rules);
-            !node.is_ellipsis(rules) && self.split_item(&decoded).is_err()
+            decoded.decode_object();
+            !node.is_ellipsis() && self.split_item(&decoded).is_err()
         };
         let (notes, items): (Vec<Node>, Vec<Node>) = found.items.into_iter().partition(is_note);
         let has_items = items.iter().any(|item| *item != Node::Null);

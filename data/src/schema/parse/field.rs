@@ -8,7 +8,6 @@ use crate::schema::kinds::{Behaviour, plain_text};
 use crate::schema::limits::{Limited, ValueLimits};
 use crate::schema::read::locale::Locale;
 use crate::schema::{ABSENT, ColumnType, FieldKind, SchemaField};
-use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,7 +21,6 @@ const FOLLOWED: [&str; 5] = ["description", "enum", "const", "items", "uniqueIte
 
 pub(super) struct FieldReader<'a> {
     pub expander: Expander<'a>,
-    pub rules: DataRules,
     pub locale: Option<Arc<Locale>>,
     pub unused: Unused,
     pub notes: Vec<String>,
@@ -41,16 +39,16 @@ pub(super) struct Merged<'a> {
 }
 
 impl<'a> FieldReader<'a> {
-    pub fn new(expander: Expander<'a>, rules: DataRules, locale: Option<Arc<Locale>>) -> Self {
+    pub fn new(expander: Expander<'a>, locale: Option<Arc<Locale>>) -> Self {
         let unused = Unused::new();
-        Self { expander, rules, locale, unused, notes: Vec::new(), lists: 0 }
+        Self { expander, locale, unused, notes: Vec::new(), lists: 0 }
     }
 
     /// Its question does not yet name the objects around it.
     pub fn read(&mut self, key: &str, merged: &Merged<'a>, place: &Place) -> Result<SchemaField, String> {
         let name = place.path.join(".");
         let kind = self.read_kind(merged, place)?;
-        let behaviour = Behaviour::new(&kind, self.rules);
+        let behaviour = Behaviour::new(&kind);
         let description = find_description(&merged.variant);
         let mut question = match description {
             Some(description) => description.to_owned(),
@@ -64,7 +62,7 @@ impl<'a> FieldReader<'a> {
         if question.contains(IMAGE_PLACEHOLDER) || place.context.contains(IMAGE_PLACEHOLDER) {
             return Err(format!("has {IMAGE_PLACEHOLDER} in its description; remove it"));
         }
-        if self.rules.whole_values && name.len().max(place.context.len() + question.len()) > LONGEST_TEXT {
+        if name.len().max(place.context.len() + question.len()) > LONGEST_TEXT {
             return Err(format!("has a name or description of more than {LONGEST_TEXT} bytes; shorten it"));
         }
         let mut field = SchemaField {
@@ -77,16 +75,13 @@ impl<'a> FieldReader<'a> {
             behaviour,
             limits: ValueLimits::default(),
             locale: self.locale.clone(),
-            rules: self.rules,
         };
-        if self.rules.whole_values {
-            self.read_limits(&mut field, &merged.variant);
-            if merged.has_lost_alternative {
-                self.note_unused("anyOf".to_owned(), &format!("{name} (read as a number)"));
-            }
-            if description.is_none() && merged.variant.get(DEFINITIONS_DESCRIPTION).is_some() {
-                self.note_unused(DEFINITIONS_DESCRIPTION.to_owned(), &format!("{name} (give the field its own)"));
-            }
+        self.read_limits(&mut field, &merged.variant);
+        if merged.has_lost_alternative {
+            self.note_unused("anyOf".to_owned(), &format!("{name} (read as a number)"));
+        }
+        if description.is_none() && merged.variant.get(DEFINITIONS_DESCRIPTION).is_some() {
+            self.note_unused(DEFINITIONS_DESCRIPTION.to_owned(), &format!("{name} (give the field its own)"));
         }
         Ok(field)
     }
@@ -115,14 +110,14 @@ impl<'a> FieldReader<'a> {
             has_lost_alternative = keywords.any(|keyword| !is_kept(&keyword));
             // Without a pattern, a Decimal cannot be told from `float | str`.
             let is_any_text = |variant: &Variant| variant.has_type("string") && variant.get("pattern").is_none();
-            has_lost_alternative |= self.rules.checks_all_parts && lost.iter().any(is_any_text);
+            has_lost_alternative |= lost.iter().any(is_any_text);
         }
         let mut values = None;
         if variants.iter().all(lists_values) {
             let mut all = Vec::new();
             for variant in &variants {
-                all.extend(list_values(variant, self.rules));
-                if all.len() > MAX_VALUES && (self.rules.whole_values || variants.len() > 1) {
+                all.extend(list_values(variant));
+                if all.len() > MAX_VALUES {
                     return Err(format!("lists more than {MAX_VALUES} values; give fewer, or make it a string"));
                 }
             }
@@ -159,8 +154,8 @@ impl<'a> FieldReader<'a> {
         let format = variant.get("format").and_then(Value::as_str);
         match variant.type_name.as_deref() {
             Some("string") if format == Some("date") => Ok(FieldKind::Date),
-            Some("string") if format == Some("date-time") && self.rules.whole_values => Ok(FieldKind::DateTime),
-            Some("string") if format == Some("time") && self.rules.reads_times => Ok(FieldKind::Time),
+            Some("string") if format == Some("date-time") => Ok(FieldKind::DateTime),
+            Some("string") if format == Some("time") => Ok(FieldKind::Time),
             Some("string") => Ok(FieldKind::Text),
             Some("number") => Ok(FieldKind::Number),
             Some("integer") => Ok(FieldKind::Integer),
@@ -196,7 +191,7 @@ impl<'a> FieldReader<'a> {
         }
         let mut seen = HashSet::from([ABSENT.to_owned(), String::new()]);
         for name in values.iter().map(|value| plain_text(value)) {
-            if self.rules.whole_values && name.len() > LONGEST_TEXT {
+            if name.len() > LONGEST_TEXT {
                 return Err(format!("has a value of more than {LONGEST_TEXT} bytes; shorten it"));
             }
             if !seen.insert(name.trim().to_lowercase()) {
@@ -251,7 +246,7 @@ fn lists_values(variant: &Variant) -> bool {
     variant.get("const").or(variant.get("enum")).is_some()
 }
 
-fn list_values<'a>(variant: &Variant<'a>, rules: DataRules) -> Vec<&'a Value> {
+fn list_values<'a>(variant: &Variant<'a>) -> Vec<&'a Value> {
     if let Some(only) = variant.get("const") {
         return vec![only];
     }
@@ -259,7 +254,7 @@ fn list_values<'a>(variant: &Variant<'a>, rules: DataRules) -> Vec<&'a Value> {
     let mut lists = Vec::from_iter(variant.get_all("enum").filter_map(Value::as_array));
     lists.pop();
     // With `allOf`, a value must be in the lists of all parts.
-    for list in lists.into_iter().filter(|_| rules.whole_values) {
+    for list in lists.into_iter() {
         let allowed: HashSet<String> = list.iter().map(Value::to_string).collect();
         values.retain(|value| allowed.contains(&value.to_string()));
     }

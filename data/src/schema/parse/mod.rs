@@ -18,7 +18,6 @@ use super::Schema;
 use super::read::locale::Locale;
 use field::FieldReader;
 use nested::Place;
-use quorum_core::rules::DataRules;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -57,29 +56,25 @@ pub(super) fn read_json(text: &str) -> Result<Value, String> {
         .map_err(|error| format!("it is not JSON ({error}); write it with json.dumps(YourModel.model_json_schema())"))
 }
 
-pub(super) fn parse(text: &str, rules: DataRules, locale: Option<Arc<Locale>>) -> Result<Schema, String> {
+pub(super) fn parse(text: &str, locale: Option<Arc<Locale>>) -> Result<Schema, String> {
     let file = read_json(text)?;
     let mut expander = Expander::new(unwrap(&file));
     let mut tops = expander.expand_root().map_err(|why| format!("it {why}"))?;
     tops.retain(|top| !top.has_type("null"));
     let top = match &tops[..] {
         [only] => only,
-        // Older rules took the object's own fields.
-        [first, ..] if !rules.whole_values => first,
         _ => return Err("it is one of several objects; give the schema of one object, with all fields".into()),
     };
     if top.has_type("array") && top.get("properties").is_none() {
         return Err(r#"it is a list; make that a field of an object, as in {"properties": {"items": LIST}}"#.into());
     }
-    let mut reader = FieldReader::new(expander, rules, locale);
+    let mut reader = FieldReader::new(expander, locale);
     let members = reader.read_members(top, &Place::default())?;
     let mut notes = reader.notes;
-    if rules.whole_values {
-        for (keyword, _) in top.list_other_keywords(&OBJECT_KEYWORDS) {
-            reader.unused.entry(keyword.to_owned()).or_default().insert(0, "the whole object".to_owned());
-        }
-        notes.extend(describe_unused(&reader.unused));
+    for (keyword, _) in top.list_other_keywords(&OBJECT_KEYWORDS) {
+        reader.unused.entry(keyword.to_owned()).or_default().insert(0, "the whole object".to_owned());
     }
+    notes.extend(describe_unused(&reader.unused));
     let schema = Schema::new(members, notes);
     check(&schema)?;
     Ok(schema)
@@ -101,11 +96,8 @@ fn unwrap(file: &Value) -> &Value {
 }
 
 /// Each field's name with its schemas. It has several if the object extends another that has it too.
-fn list_properties<'a>(top: &Variant<'a>, rules: DataRules) -> Result<Vec<(&'a str, Vec<&'a Value>)>, String> {
-    let mut lists = Vec::from_iter(top.get_all("properties").filter_map(Value::as_object));
-    if !rules.whole_values {
-        lists = Vec::from_iter(lists.pop());
-    }
+fn list_properties<'a>(top: &Variant<'a>) -> Result<Vec<(&'a str, Vec<&'a Value>)>, String> {
+    let lists = Vec::from_iter(top.get_all("properties").filter_map(Value::as_object));
     let names: HashSet<&String> = lists.iter().flat_map(|list| list.keys()).collect();
     if names.is_empty() {
         return Err("it has no `properties`; give the schema of one object, with its fields".into());

@@ -55,9 +55,9 @@ fn name_twins(members: &mut [Member]) {
 
 impl<'a> FieldReader<'a> {
     pub fn read_members(&mut self, object: &Variant<'a>, outer: &Place) -> Result<Vec<Member>, String> {
-        let properties = list_properties(object, self.rules)?;
-        let mut required = list_required(object).filter(|_| self.rules.whole_values);
-        if required.is_none() && self.rules.checks_all_parts && !outer.is_in_list {
+        let properties = list_properties(object)?;
+        let mut required = list_required(object);
+        if required.is_none() && !outer.is_in_list {
             required = self.infer_required(object, outer);
         }
         let mut members = Vec::new();
@@ -127,7 +127,6 @@ impl<'a> FieldReader<'a> {
     }
 
     fn read_inner_object(&mut self, object: &Variant<'a>, place: &Place, name: &str) -> Result<Vec<Member>, String> {
-        self.require_nesting()?;
         if object.get("properties").is_none() {
             return Err(
                 "has an object without `properties`; name its keys, or make it a list of keys and values".into()
@@ -140,7 +139,6 @@ impl<'a> FieldReader<'a> {
     }
 
     pub fn read_items(&mut self, list: &Variant<'a>, items: &Merged<'a>, outer: &Place) -> Result<ItemSchema, String> {
-        self.require_nesting()?;
         self.lists += 1;
         if self.lists > MAX_LISTS {
             return Err(format!("is one list too many; give at most {MAX_LISTS} lists"));
@@ -162,14 +160,7 @@ impl<'a> FieldReader<'a> {
         }
         let stated = list.get("maxItems").and_then(Value::as_u64).unwrap_or(u64::MAX);
         let has_plain_values = !has_objects && !schema.has_lists();
-        let has_gaps = self.rules.checks_all_parts && has_plain_values && items.is_nullable;
+        let has_gaps = has_plain_values && items.is_nullable;
         Ok(ItemSchema { schema, has_objects, has_gaps, most_items: stated.min(MAX_ITEMS as u64) as usize })
-    }
-
-    fn require_nesting(&self) -> Result<(), String> {
-        match self.rules.whole_values {
-            true => Ok(()),
-            false => Err("is an object or a list, which needs today's data.rules; remove that setting".into()),
-        }
     }
 }

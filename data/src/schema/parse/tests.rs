@@ -3,8 +3,8 @@
 use super::*;
 use serde_json::json;
 
-fn read(schema: &Value, rules: u32) -> Schema {
-    parse(&schema.to_string(), DataRules::new(rules), None).unwrap()
+fn read(schema: &Value) -> Schema {
+    parse(&schema.to_string(), None).unwrap()
 }
 
 #[test]
@@ -23,9 +23,8 @@ fn only_a_generated_object_without_required_has_optional_fields() {
         (json!({"$schema": "", "type": "object", "properties": plain}), false, 1),
         (closed, false, 1),
     ] {
-        let now = read(&schema, 7);
+        let now = read(&schema);
         assert_eq!(now.to_strict_json().to_string().contains("null"), is_optional, "{schema}");
-        assert_eq!(now.prompt() != read(&schema, 6).prompt(), is_optional, "{schema}");
         assert_eq!(now.notes.len(), notes, "{schema}");
     }
 }
@@ -37,11 +36,9 @@ fn models_are_told_if_an_item_may_be_null() {
         [(json!({"type": "array", "items": nullable}), true), (nullable, true), (json!({"type": "number"}), false)]
     {
         let schema = json!({"properties": {"marks": {"type": "array", "items": items}}});
-        for (rules, expected) in [(6, false), (7, has_gaps)] {
-            let parsed = read(&schema, rules);
-            assert_eq!(parsed.prompt().contains("or null"), expected, "{schema}");
-            assert_eq!(parsed.to_strict_json().to_string().contains("null"), expected, "{schema}");
-        }
+        let parsed = read(&schema);
+        assert_eq!(parsed.prompt().contains("or null"), has_gaps, "{schema}");
+        assert_eq!(parsed.to_strict_json().to_string().contains("null"), has_gaps, "{schema}");
     }
 }
 
@@ -50,6 +47,6 @@ fn a_number_or_any_text_is_named() {
     for (text, is_named) in [(json!({"type": "string"}), true), (json!({"type": "string", "pattern": "[0-9]"}), false)]
     {
         let schema = json!({"properties": {"room": {"anyOf": [{"type": "number"}, text]}}});
-        assert_eq!(read(&schema, 7).notes.concat().contains("room (read as a number)"), is_named);
+        assert_eq!(read(&schema).notes.concat().contains("room (read as a number)"), is_named);
     }
 }

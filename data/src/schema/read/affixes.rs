@@ -95,13 +95,11 @@ pub(super) fn read_affixes(
     let closer = CLOSERS.iter().find(|closer| after.starts_with(**closer));
     found.read_suffix(&split_tokens(&after[closer.map_or(0, |closer| closer.len())..]), context)?;
     found.read_prefix(&split_tokens(before), has_decimals, context)?;
-    if context.checks_surroundings() {
-        found.check_signs_in_words(before, after, context)?;
-        found.check_triangle(before, after, has_decimals, context)?;
-    }
+    found.check_signs_in_words(before, after, context)?;
+    found.check_triangle(before, after, has_decimals, context)?;
 
     let is_bracketed = found.has_opening_bracket && found.has_closing_bracket;
-    let closes_yen = before.contains('¥') || context.checks_surroundings() && after.contains("円-");
+    let closes_yen = before.contains('¥') || after.contains("円-");
     let is_trailing_minus = found.has_trailing_dash && !closes_yen;
     let signs = found.minus_signs + u32::from(is_bracketed) + u32::from(is_trailing_minus);
     let has_odd_brackets = found.has_opening_bracket != found.has_closing_bracket || is_bracketed && found.words > 0;
@@ -186,7 +184,7 @@ impl Found {
                 Token::Word(word) if self.may_scale_currency(word, &tokens[at + 1..]) => return Err(SCALE),
                 Token::Word(word) => self.read_following_word(word, at == 0, context)?,
                 Token::Sign(sign) if is_currency_sign(sign) => self.add_currency(&sign.to_string())?,
-                Token::Sign('-') if at == 0 && context.checks_surroundings() && is_tax_flag(&tokens[1..]) => {
+                Token::Sign('-') if at == 0 && is_tax_flag(&tokens[1..]) => {
                     return Err(SIGN);
                 }
                 // As in `5-star`, `12 US-Dollar` and `12.50 - paid in cash`.
@@ -238,7 +236,7 @@ impl Found {
         if is_debit || is_change(&folded) && !is_asked_for && !(self.words > 0 && is_in("from to up over", &folded)) {
             return Err(REMARK);
         }
-        let is_litre = word == "l" && !touches && context.checks_surroundings();
+        let is_litre = word == "l" && !touches;
         let is_unit = is_in(UNITS, word) || is_litre;
         let is_next = self.words == 0;
         let local_scales = context.locale.map(|locale| &locale.scales);

@@ -14,7 +14,6 @@
 use super::style::{STYLES, find_style};
 use super::{Meaning, Meanings, Notation, Reading, list_labels, mark_ambiguous};
 use crate::schema::SchemaField;
-use crate::schema::lenient::LenientFormat;
 use std::collections::HashSet;
 
 /// One odd cell decides nothing.
@@ -38,7 +37,6 @@ pub struct ColumnFormat {
     general: CellFormat,
     /// For each style whose cells do not follow the rest, as American receipts among German ones do not.
     exceptions: [Option<CellFormat>; STYLES],
-    pub(in crate::schema) lenient: LenientFormat,
 }
 
 /// The notations that some cells of a column may be written in.
@@ -84,7 +82,6 @@ impl ColumnFormat {
             basis: Basis::Cells(0),
         },
         exceptions: [None; STYLES],
-        lenient: LenientFormat::OWN,
     };
 
     /// What these values of a field show.
@@ -113,8 +110,7 @@ impl ColumnFormat {
     /// This format, with `other` for what its values show nothing about.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
-        let known = if self.is_unknown() { other } else { self };
-        Self { lenient: self.lenient.or(other.lenient), ..known }
+        if self.is_unknown() { other } else { self }
     }
 
     /// The format of each source. Their `columns` have the same rows. A source's own cells come first, and where they
@@ -132,11 +128,6 @@ impl ColumnFormat {
         for _ in 1..columns.len().min(3) {
             let weigh = |source: usize| sources.weigh_with_others(source, own[source], &formats);
             formats = (0..columns.len()).map(weigh).collect();
-        }
-        if !field.reads_whole_values() {
-            for (format, lenient) in formats.iter_mut().zip(LenientFormat::infer_each(field, columns)) {
-                format.lenient = lenient;
-            }
         }
         formats
     }

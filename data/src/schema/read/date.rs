@@ -49,7 +49,7 @@ struct Day {
 /// what keeps the text from being read, and may be empty.
 pub(in crate::schema) fn read_date(text: &str, needs_time: bool, context: &Context) -> Result<Meanings, &'static str> {
     let mut text = normalize(text);
-    if needs_time && context.checks_surroundings() {
+    if needs_time {
         text = complete_half_of_day(&text);
     }
     let timed = split_off_time(&text);
@@ -63,10 +63,10 @@ pub(in crate::schema) fn read_date(text: &str, needs_time: bool, context: &Conte
     if needs_time {
         let time = timed.time.as_ref().ok_or("it has no clear time of day")?;
         let after = list_words(parts.gaps[parts.numbers.len()]);
-        let ends_plainly = after.iter().all(|word| {
-            is_filler(word, context) || find_month(word, context).is_ok() || leads_to_time(word, &timed, context)
-        });
-        if !ends_plainly || context.checks_surroundings() && may_be_qualified(&timed, context) {
+        let ends_plainly = after
+            .iter()
+            .all(|word| is_filler(word, context) || find_month(word, context).is_ok() || leads_to_time(word, &timed));
+        if !ends_plainly || may_be_qualified(&timed, context) {
             return Err("a word beside its time may be a time zone or a half of the day");
         }
         meanings.append(time);
@@ -74,9 +74,9 @@ pub(in crate::schema) fn read_date(text: &str, needs_time: bool, context: &Conte
     Ok(meanings)
 }
 
-fn leads_to_time(word: &String, timed: &Timed, context: &Context) -> bool {
+fn leads_to_time(word: &String, timed: &Timed) -> bool {
     let is_before = !timed.next_words.contains(word);
-    context.checks_surroundings() && is_before && (is_in(BEFORE_TIMES, word) || ALL_WEEKDAYS.contains(word))
+    is_before && (is_in(BEFORE_TIMES, word) || ALL_WEEKDAYS.contains(word))
 }
 
 /// Words before a time may be any label, but those after it must belong to its date.

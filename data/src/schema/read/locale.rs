@@ -9,7 +9,6 @@ use icu_datetime::{FixedCalendarDateTimeFormatter, options::Length};
 use icu_decimal::input::Decimal;
 use icu_decimal::{CompactDecimalFormatter, DecimalFormatter};
 use iso_currency::Country;
-use quorum_core::rules::DataRules;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::LazyLock;
 
@@ -52,11 +51,11 @@ pub(in crate::schema) struct Locale {
 
 impl Locale {
     /// Accepts `de-DE`, `de_DE.UTF-8` and `de`. The error says how to write it.
-    pub fn parse(name: &str, rules: DataRules) -> Result<Self, String> {
+    pub fn parse(name: &str) -> Result<Self, String> {
         let unknown =
             || format!("`{name:.40}` is no known locale; give a language and a country, such as de-DE or en-GB");
         let tag = name.split(['.', '@']).next().unwrap_or_default().trim().replace('_', "-");
-        if rules.checks_surroundings && is_in(MISTAKEN_COUNTRIES, &tag) {
+        if is_in(MISTAKEN_COUNTRIES, &tag) {
             return Err(unknown());
         }
         let parsed: IcuLocale = tag.parse().map_err(|_| unknown())?;
@@ -80,7 +79,7 @@ impl Locale {
             }
         }
         let language = locale.id.language.as_str();
-        let country = locale.id.region.as_ref().filter(|_| rules.checks_surroundings).map(|region| region.as_str());
+        let country = locale.id.region.as_ref().map(|region| region.as_str());
         if language == "en" && country.is_some_and(|country| !is_in(MONTH_FIRST_COUNTRIES, country)) {
             notations.retain(|notation| *notation != Notation::MonthFirst);
         }

@@ -33,7 +33,7 @@ pub use column::{ColumnFormat, WrittenCell};
 pub use notes::ColumnNote;
 pub(super) use words::read_placeholder;
 
-use super::{ABSENT, EMPTY_LIST, FieldQuestion, NO, SchemaField, lenient};
+use super::{ABSENT, EMPTY_LIST, FieldQuestion, NO, SchemaField};
 use crate::fault::shortened;
 use locale::Locale;
 use serde_json::Value;
@@ -155,10 +155,6 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    fn checks_surroundings(&self) -> bool {
-        self.field.rules.checks_surroundings
-    }
-
     /// Whether the field's name or question has this word, which is in lower case.
     fn has_word(&self, word: &str) -> bool {
         [&self.field.name, &self.field.question]
@@ -251,9 +247,6 @@ impl FieldQuestion {
     /// The canonical label that a text gives: a listed name, `yes` or `no`, a number with a decimal point, an ISO date,
     /// the text itself, or [`ABSENT`]. `None` if it is no value of the field's type.
     pub fn read(&self, text: &str, format: ColumnFormat) -> Option<String> {
-        if !self.field.reads_whole_values() {
-            return lenient::read(self, text, format.lenient);
-        }
         match self.interpret(text, format) {
             Reading::Value(label) | Reading::Doubtful(label) => Some(label),
             Reading::Absent | Reading::Blank => Some(self.absent_label().to_owned()),
@@ -261,7 +254,7 @@ impl FieldQuestion {
         }
     }
 
-    /// What a text says, by the newest rules. Whatever a person writes is read so, also in an older run.
+    /// What a text says.
     pub fn interpret(&self, text: &str, format: ColumnFormat) -> Reading {
         let field = &*self.field;
         let text = text.trim();

@@ -61,7 +61,7 @@ impl SchemaField {
         texts: impl IntoIterator<Item = &'a str>,
         format: ColumnFormat,
     ) -> Vec<ColumnNote> {
-        if self.is_free_text() && self.rules.checks_surroundings {
+        if self.is_free_text() {
             return self.describe_denials(texts);
         }
         if self.behaviour.notations().is_empty() {
@@ -91,8 +91,7 @@ impl SchemaField {
 
     /// Whether a text is read as absent, although an image may have these very words as the field's value.
     pub fn is_assumed_absent(&self, text: &str) -> bool {
-        let may_be_printed =
-            self.is_free_text() && self.rules.checks_surroundings && !text.eq_ignore_ascii_case("absent");
+        let may_be_printed = self.is_free_text() && !text.eq_ignore_ascii_case("absent");
         may_be_printed && self.read_placeholder(text) == Some(Reading::Absent)
     }
 

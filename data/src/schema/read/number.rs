@@ -28,10 +28,7 @@ pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Me
     }
     let first_digit = text.find(|c: char| c.is_ascii_digit()).ok_or("")?;
     let end = text.rfind(|c: char| c.is_ascii_digit()).ok_or("")? + 1;
-    let start = match context.checks_surroundings() {
-        true => find_start(text, first_digit, end)?,
-        false => include_leading_mark(text, first_digit),
-    };
+    let start = find_start(text, first_digit, end)?;
     let digits = &text[start..end];
 
     let mut meanings = Vec::new();
@@ -67,8 +64,8 @@ pub(in crate::schema) fn read_number(text: &str, context: &Context) -> Result<Me
     Ok(Meanings::ByNotation { meanings, assumption })
 }
 
-/// The value of an English word from `zero` to `twenty`. Stored runs with older rules read these too.
-pub(in crate::schema) fn read_number_word(text: &str) -> Option<usize> {
+/// The value of an English word from `zero` to `twenty`.
+fn read_number_word(text: &str) -> Option<usize> {
     WORDS.split(' ').position(|word| text.eq_ignore_ascii_case(word))
 }
 

@@ -46,13 +46,12 @@ const ERROR_NAMES: &str = "VALUE REF NUM NULL ERROR SPILL CALC DATA FIELD BLOCKE
 
 /// What a text says in place of a value of this field, or of a list of tags, if it is such a word.
 pub(in crate::schema) fn read_placeholder(text: &str, field: Option<&SchemaField>) -> Option<Reading> {
-    let checked_field = field.filter(|field| field.rules.checks_surroundings);
     // As in `N/A (not shown)`.
     let remarked = text.trim().strip_suffix(')').and_then(|text| text.split_once(" ("));
     if let Some((words, remark)) = remarked
         && let Some(reading) = read_placeholder(words, field)
     {
-        if checked_field.is_some_and(|field| may_hold_value(remark, &reading, field)) {
+        if field.is_some_and(|field| may_hold_value(remark, &reading, field)) {
             return None;
         }
         return Some(if reading == Reading::Blank { Reading::Absent } else { reading });
@@ -69,7 +68,7 @@ pub(in crate::schema) fn read_placeholder(text: &str, field: Option<&SchemaField
     if is_blank || text.chars().all(|c| "-—_ ".contains(c)) {
         return Some(Reading::Blank);
     }
-    if checked_field.is_some_and(|field| is_free_text && is_printed(bare, field)) {
+    if field.is_some_and(|field| is_free_text && is_printed(bare, field)) {
         return None;
     }
     if is_spreadsheet_error(bare) {

@@ -5,7 +5,6 @@
 //! and those that repair JSON also complete a reply that was cut off.
 
 use crate::schema::read::pattern;
-use quorum_core::rules::DataRules;
 use serde_json::{Number, Value};
 
 const DEEPEST: usize = 32;
@@ -74,17 +73,17 @@ impl Node {
     }
 
     /// Whether it stands for items that are left out.
-    pub fn is_ellipsis(&self, rules: DataRules) -> bool {
+    pub fn is_ellipsis(&self) -> bool {
         let Self::Text(text) = self else { return false };
         let Some(rest) = text.strip_prefix(ELLIPSIS).or(text.strip_prefix('…')) else { return false };
-        let is_title = rest.starts_with(char::is_uppercase) && !has_sign_of_more(rest, rules);
-        !(rules.checks_all_parts && is_title)
+        let is_title = rest.starts_with(char::is_uppercase) && !has_sign_of_more(rest);
+        !(is_title)
     }
 
     /// Becomes the object that it spells, if it is such a text.
-    pub fn decode_object(&mut self, rules: DataRules) {
+    pub fn decode_object(&mut self) {
         let Self::Text(text) = self else { return };
-        let mut parser = Parser::new(text, rules);
+        let mut parser = Parser::new(text);
         if let Some(object @ Self::Object(_)) = parser.read_value(DEEPEST)
             && parser.rest.trim().is_empty()
         {
@@ -93,12 +92,12 @@ impl Node {
     }
 }
 
-fn has_sign_of_more(text: &str, rules: DataRules) -> bool {
+fn has_sign_of_more(text: &str) -> bool {
     let text = text.to_lowercase();
     let is_inside_word =
         |at: usize| text[..at].ends_with(char::is_alphabetic) && text[at..].starts_with(char::is_alphabetic);
     let mut places = SIGNS_OF_MORE.iter().flat_map(|sign| text.match_indices(sign));
-    places.any(|(at, _)| !rules.checks_all_parts || !is_inside_word(at))
+    places.any(|(at, _)| !is_inside_word(at))
 }
 
 /// Whether a list of bare numbers shows that a comma between two digits may not part two items. `written` includes any
@@ -136,9 +135,9 @@ pub(in crate::schema) struct FoundList {
 }
 
 /// The items of a text that is one whole list. It may be introduced, fenced, or the only entry of an object.
-pub(in crate::schema) fn find_list(text: &str, rules: DataRules) -> Result<FoundList, &'static str> {
+pub(in crate::schema) fn find_list(text: &str) -> Result<FoundList, &'static str> {
     let (before, rest) = text.split_at(text.find(['[', '{']).ok_or(NO_LIST)?);
-    let mut parser = Parser::new(rest, rules);
+    let mut parser = Parser::new(rest);
     let node = parser.read_value(DEEPEST).ok_or(NO_LIST)?;
     let before = before.trim().trim_end_matches("json");
     let is_introduced = before.is_empty() || before.ends_with([':', '`']);
@@ -163,12 +162,12 @@ pub(in crate::schema) fn find_list(text: &str, rules: DataRules) -> Result<Found
 }
 
 /// The outermost objects of a text. `None` if it also has one that is broken or cut off, which may be the real answer.
-pub(super) fn find_objects(text: &str, rules: DataRules) -> Option<Vec<Node>> {
+pub(super) fn find_objects(text: &str) -> Option<Vec<Node>> {
     let mut objects = Vec::new();
     let mut false_starts = 0;
     let mut rest = text;
     while let Some(start) = rest.find('{') {
-        let mut parser = Parser::new(&rest[start..], rules);
+        let mut parser = Parser::new(&rest[start..]);
         if let Some(object) = parser.read_value(DEEPEST) {
             objects.push(object);
             rest = parser.rest;
@@ -176,7 +175,7 @@ pub(super) fn find_objects(text: &str, rules: DataRules) -> Option<Vec<Node>> {
         }
         rest = &rest[start + 1..];
         false_starts += 1;
-        let mut parser = Parser::new(rest, rules);
+        let mut parser = Parser::new(rest);
         let has_key = parser.read_key().is_some() && parser.take(':');
         let is_cut_off = !rest.contains('}') && rest.trim_start().starts_with(['"', '\'']);
         if has_key || is_cut_off || false_starts > MAX_FALSE_STARTS {
@@ -190,12 +189,11 @@ struct Parser<'a> {
     rest: &'a str,
     /// The number of comments so far that have one of the [`SIGNS_OF_MORE`].
     omissions: usize,
-    rules: DataRules,
 }
 
 impl<'a> Parser<'a> {
-    fn new(rest: &'a str, rules: DataRules) -> Self {
-        Self { rest, omissions: 0, rules }
+    fn new(rest: &'a str) -> Self {
+        Self { rest, omissions: 0 }
     }
 
     fn skip_spaces_and_comments(&mut self) {
@@ -209,7 +207,7 @@ impl<'a> Parser<'a> {
                 return;
             };
             let (comment, after) = self.rest.split_once(end).unwrap_or_default();
-            if has_sign_of_more(comment, self.rules) {
+            if has_sign_of_more(comment) {
                 self.omissions += 1;
             }
             self.rest = after;
@@ -230,7 +228,7 @@ impl<'a> Parser<'a> {
                 let node = match parser.take(':').then(|| parser.read_value(depth))?? {
                     // A tool call has its object as a string.
                     Node::Text(text) if key == "arguments" && text.starts_with('{') => {
-                        Parser::new(&text, parser.rules).read_value(depth).unwrap_or_else(|| Node::Text(text.clone()))
+                        Parser::new(&text).read_value(depth).unwrap_or_else(|| Node::Text(text.clone()))
                     }
                     node => node,
                 };
@@ -241,8 +239,7 @@ impl<'a> Parser<'a> {
         if self.take('[') {
             let items = self.read_list(depth)?;
             let written = &start[..start.len() - self.rest.len()];
-            let is_unclear = self.rules.checks_all_parts
-                && (items.len() > 1 && has_unclear_commas(written) || is_from_numpy(written));
+            let is_unclear = items.len() > 1 && has_unclear_commas(written) || is_from_numpy(written);
             return Some(if is_unclear { Node::UnclearList(written.to_owned()) } else { Node::List(items) });
         }
         if self.rest.starts_with(['"', '\'', '“']) {
@@ -299,7 +296,7 @@ impl<'a> Parser<'a> {
     fn read_string(&mut self) -> Option<String> {
         let mut chars = self.rest.chars();
         let close = chars.next().map(|open| if open == '“' { '”' } else { open })?;
-        let is_bare_path = self.rules.checks_all_parts && starts_bare_path(chars.as_str());
+        let is_bare_path = starts_bare_path(chars.as_str());
         let mut json = String::from('"');
         loop {
             match chars.next()? {

@@ -36,7 +36,7 @@ impl Schema {
         for (key, inner) in entries {
             match find_member(members, key).map(|member| &member.content) {
                 Some(Content::Object { members, .. }) => {
-                    inner.decode_object(self.rules());
+                    inner.decode_object();
                     self.decode_objects(members, inner);
                 }
                 Some(Content::Field(_)) => {}
@@ -115,12 +115,10 @@ impl Schema {
         };
         let name = fold_key(&field.path[field.path.len() - 1]);
         let matched = self.match_members(entries);
-        if field.rules.checks_all_parts {
-            let mut given = self.fields.iter().zip(&matched.by_field);
-            let is_given = given.any(|(other, nodes)| other.name == field.name && !nodes.is_empty());
-            if is_given || matched.inner_strays.iter().any(|inner| self.has_key_like(inner, field)) {
-                return true;
-            }
+        let mut given = self.fields.iter().zip(&matched.by_field);
+        let is_given = given.any(|(other, nodes)| other.name == field.name && !nodes.is_empty());
+        if is_given || matched.inner_strays.iter().any(|inner| self.has_key_like(inner, field)) {
+            return true;
         }
         let mut others = entries.iter().filter(|(key, _)| !self.has_parts_under(key));
         matched.strays.iter().any(|key| fold_key(key).contains(&name))
@@ -140,8 +138,8 @@ impl SchemaField {
             Node::Misplaced => Err(format!("it has no object around `{}`", self.name)),
             Node::UnclearList(_) => Err(format!("it is unclear where the items of its `{}` end", self.name)),
             Node::List(_) if self.items().is_some() => Ok(Some(first.to_json_text().into())),
-            _ if self.rules.checks_all_parts && first.has_infinity() => Err(format!("its `{}` is Infinity", self.name)),
-            Node::Number(digits) if self.rules.checks_all_parts && lists_strings => Ok(Some(digits.as_str().into())),
+            _ if first.has_infinity() => Err(format!("its `{}` is Infinity", self.name)),
+            Node::Number(digits) if lists_strings => Ok(Some(digits.as_str().into())),
             _ => Ok(Some(first.to_value(self.is_free_text()))),
         }
     }

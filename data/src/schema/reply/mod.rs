@@ -46,7 +46,6 @@ type Entries<'a> = Vec<Vec<&'a Node>>;
 impl Schema {
     /// `None` if the reply has no whole object.
     pub fn read_reply(&self, reply: &str) -> Option<ReplyFields> {
-        let rules = self.rules();
         let decoded = serde_json::from_str::<String>(reply).ok();
         let reply = decoded.as_deref().unwrap_or(reply);
         if let [only] = &self.fields[..]
@@ -60,14 +59,11 @@ impl Schema {
                 faults: Vec::new(),
             });
         }
-        let bare = json::find_list(reply, rules).ok().filter(|_| self.has_lists() && reply.find('[') < reply.find('{'));
+        let bare = json::find_list(reply).ok().filter(|_| self.has_lists() && reply.find('[') < reply.find('{'));
         if bare.is_some_and(|list| list.items.iter().any(|item| self.may_be_item(item))) {
             return None;
         }
-        let mut objects = find_objects(reply, rules).filter(|objects| !objects.is_empty())?;
-        if !rules.checks_all_parts {
-            return Some(self.merge_objects(&objects));
-        }
+        let mut objects = find_objects(reply).filter(|objects| !objects.is_empty())?;
         for object in &mut objects {
             self.decode_objects(&self.members, object);
         }

@@ -107,7 +107,7 @@ impl SchemaField {
             Value::Null => true,
             Value::Array(items) => items.is_empty(),
             Value::String(text) if self.items().is_some() => {
-                find_list(text, self.rules).ok().is_none_or(|list| list.items.iter().all(|item| !is_set(item)))
+                find_list(text).ok().is_none_or(|list| list.items.iter().all(|item| !is_set(item)))
             }
             Value::String(text) if self.behaviour.lists(text) => false,
             Value::String(text) => read_placeholder(text, Some(self)).is_some(),
@@ -146,10 +146,7 @@ impl SchemaField {
 
     /// Refuses a list such as `{"warnings": ["too blurry"]}`. Objects show by their own keys what they are.
     pub(in crate::schema) fn check_list_key(&self, text: &str) -> Result<(), String> {
-        if !self.rules.checks_all_parts {
-            return Ok(());
-        }
-        let Ok(list) = find_list(text, self.rules) else { return Ok(()) };
+        let Ok(list) = find_list(text) else { return Ok(()) };
         let Some(key) = list.key else { return Ok(()) };
         let has_objects = self.items().is_some_and(|items| items.has_objects()) && !list.items.is_empty();
         let folded = fold_key(&key);

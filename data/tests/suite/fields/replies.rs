@@ -84,17 +84,17 @@ fn only_an_optional_field_that_is_left_out_is_absent() {
     assert_eq!(values(r#"{"total": 3, "tip": 1, "tip": 2}"#), json!({"total": 3}));
 }
 
-/// One field's label under a version of the rules, or `-` if it has none.
-fn read_field(properties: &Value, rules: u32, reply: &str, name: &str) -> String {
+/// One field's label, or `-` if it has none.
+fn read_field(properties: &Value, reply: &str, name: &str) -> String {
     let text = json!({"properties": properties, "required": []}).to_string();
-    let schema = Schema::load(&SchemaSource { text, rules, locale: String::new() }).unwrap();
+    let schema = Schema::load(&SchemaSource { text, locale: String::new() }).unwrap();
     let labels = schema.read_object(&schema.read_reply(reply).unwrap_or_default().values);
     let at = schema.questions.iter().position(|question| question.name() == name).unwrap();
     labels[at].clone().unwrap_or_else(|| "-".into())
 }
 
 #[test]
-fn no_part_of_a_reply_is_passed_over_except_in_older_runs() {
+fn no_part_of_a_reply_is_passed_over() {
     let place = json!({"type": "object", "properties": {"city": {"type": "string"}}, "required": []});
     let properties = json!({
         "total": {"type": "number"},
@@ -102,30 +102,30 @@ fn no_part_of_a_reply_is_passed_over_except_in_older_runs() {
         "stops": {"type": "array", "items": place},
         "rates": {"type": "array", "items": {"type": "number"}},
     });
-    for (reply, name, older, newest) in [
-        ("{error: 'unreadable', total: null, rates: []}", "rates", "[]", "-"),
-        ("{data: {success: false, total: 0}}", "total", "0", "-"),
-        ("{errors: [], total: null, rates: []}", "rates", "[]", "[]"),
-        ("{page_1: {total: 1, stops: [], rates: [1]}, page_2: {rates: [2]}}", "rates", "[1.0]", "-"),
-        ("{page_1: {total: 1, stops: [], rates: [1]}, page_2: {rates: [2]}}", "total", "1", "1"),
-        ("{head: {total: null, stops: [], rates: []}, foot: {total: 2}}", "total", "null", "-"),
-        ("{rates: [1], rates_continued: [2]}", "rates", "[1.0]", "-"),
-        ("{total: 5, tax: {total: 1}}", "total", "5", "5"),
-        ("{header: {vendor: {city: 'Graz'}}, total: 5}", "vendor.city", "null", "-"),
-        ("{vendor: {address: {city: 'Graz'}}, total: 5}", "vendor.city", "null", "-"),
-        ("{rates: [1,250.50, 80.00]}", "rates", "[1.0,250.5,80.0]", "-"),
-        ("{rates: [1,250.50]}", "rates", "[1.0,250.5]", "-"),
-        ("{rates: [120 250 300]}", "rates", "[120250300.0]", "-"),
-        ("{total: 3.3000000000000003}", "total", "3.3000000000000003", "3.3"),
-        ("{total: null, rates: [], Confidence: {total: 0.9}}", "total", "null", "null"),
-        ("{rates:[12,000]}", "rates", "[12.0,0.0]", "-"),
-        ("{rates: [1, 250.50]}", "rates", "[1.0,250.5]", "[1.0,250.5]"),
-        ("{rates: [100,200,0.5]}", "rates", "[100.0,200.0,0.5]", "[100.0,200.0,0.5]"),
-        ("{rates: [1 // ketchup\n]}", "rates", "-", "[1.0]"),
-        (r#"{vendor: '{"city": "Graz"}'}"#, "vendor.city", "-", "Graz"),
-        (r#"{stops: ['{"city": "Graz"}']}"#, "stops", "-", r#"[{"city":"Graz"}]"#),
+    for (reply, name, label) in [
+        ("{error: 'unreadable', total: null, rates: []}", "rates", "-"),
+        ("{data: {success: false, total: 0}}", "total", "-"),
+        ("{errors: [], total: null, rates: []}", "rates", "[]"),
+        ("{page_1: {total: 1, stops: [], rates: [1]}, page_2: {rates: [2]}}", "rates", "-"),
+        ("{page_1: {total: 1, stops: [], rates: [1]}, page_2: {rates: [2]}}", "total", "1"),
+        ("{head: {total: null, stops: [], rates: []}, foot: {total: 2}}", "total", "-"),
+        ("{rates: [1], rates_continued: [2]}", "rates", "-"),
+        ("{total: 5, tax: {total: 1}}", "total", "5"),
+        ("{header: {vendor: {city: 'Graz'}}, total: 5}", "vendor.city", "-"),
+        ("{vendor: {address: {city: 'Graz'}}, total: 5}", "vendor.city", "-"),
+        ("{rates: [1,250.50, 80.00]}", "rates", "-"),
+        ("{rates: [1,250.50]}", "rates", "-"),
+        ("{rates: [120 250 300]}", "rates", "-"),
+        ("{total: 3.3000000000000003}", "total", "3.3"),
+        ("{total: null, rates: [], Confidence: {total: 0.9}}", "total", "null"),
+        ("{rates:[12,000]}", "rates", "-"),
+        ("{rates: [1, 250.50]}", "rates", "[1.0,250.5]"),
+        ("{rates: [100,200,0.5]}", "rates", "[100.0,200.0,0.5]"),
+        ("{rates: [1 // ketchup\n]}", "rates", "[1.0]"),
+        (r#"{vendor: '{"city": "Graz"}'}"#, "vendor.city", "Graz"),
+        (r#"{stops: ['{"city": "Graz"}']}"#, "stops", r#"[{"city":"Graz"}]"#),
     ] {
-        assert_eq!([6, 7].map(|rules| read_field(&properties, rules, reply, name)), [older, newest], "{reply}");
+        assert_eq!(read_field(&properties, reply, name), label, "{reply}");
     }
 }
 
@@ -141,14 +141,14 @@ fn a_lone_list_is_whole_and_under_its_own_key() {
         ("['...And Justice for All']", r#"["...And Justice for All"]"#),
         ("['Ann', '...And 5 more']", "-"),
     ] {
-        assert_eq!(read_field(&properties, 7, reply, "names"), label, "{reply}");
+        assert_eq!(read_field(&properties, reply, "names"), label, "{reply}");
     }
 }
 
 #[test]
 fn a_whole_number_that_went_through_a_float_does_not_vote() {
     let properties = json!({"id": {"type": "integer"}});
-    let read = |value: &str| read_field(&properties, 7, &format!("{{id: {value}}}"), "id");
+    let read = |value: &str| read_field(&properties, &format!("{{id: {value}}}"), "id");
     assert_eq!(read("4.000123412341235e18"), "-");
     assert_eq!(read("'4.000123412341235e+18'"), "-");
     assert_eq!(read("4000123412341234567"), "4000123412341234567");

@@ -1,7 +1,6 @@
 //! Schemas as other tools write them, and tables of their fields.
 
 use super::{load, number};
-use quorum_core::config::DataSection;
 use quorum_data::schema::{FieldKind, Schema};
 use quorum_data::{Dataset, OpenOptions};
 use serde_json::{Value, json};
@@ -44,15 +43,13 @@ fn the_dialects_of_other_tools_are_read() {
 }
 
 #[test]
-fn inherited_and_optional_fields_count_under_the_newest_rules_only() {
+fn inherited_and_optional_fields_count() {
     let base = json!({"properties": {"shop": {"type": "string"}}, "required": ["shop"]});
     let own = json!({"tip": number(), "paid": {"type": "string", "format": "date-time"}});
     let schema = json!({"allOf": [{"$ref": "#/$defs/Base"}], "properties": own, "$defs": {"Base": base}});
     let now = load(&schema, "").unwrap();
     assert!(describe(&now).starts_with("shop: text; tip: a number or null; paid: a date and time"));
     assert_eq!(now.fields[2].kind, FieldKind::DateTime);
-    let stored = DataSection { schema: schema.to_string(), rules: 3, ..DataSection::default() };
-    assert_eq!(describe(&Schema::from_section(&stored).unwrap()), "tip: a number; paid: text");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorum_data::schema::{Reading, Schema};
 use quorum_votes::inputs::RunInputs;
 
 pub(super) fn read_field_table(inputs: &RunInputs, schema: &Schema, source: &str) -> Result<Found, String> {
-    let table = FieldTable::read_whole(source, schema, inputs.train())?;
+    let table = FieldTable::read_known(source, schema, inputs.train())?;
     let values = &table.values;
     if values.is_labels() {
         return Err(
@@ -36,7 +36,7 @@ pub(super) fn read_field_table(inputs: &RunInputs, schema: &Schema, source: &str
                     passed_over.extend(word);
                     continue;
                 };
-                let texts = field.split_whole(value).map_err(|why| format!("{place}: {why}"))?;
+                let texts = field.split(value).map_err(|why| format!("{place}: {why}"))?;
                 for ((record, question), text) in records.iter().zip(questions).zip(texts) {
                     let text = match question.interpret(&text, format) {
                         Reading::Value(label) => label,

@@ -9,12 +9,13 @@ use crate::error::PrepareError;
 use crate::labels_file::LabelsFile;
 use crate::paths::{file_of, find_run, run_beside};
 use crate::stored_run::{RowIndex, RowKey, StoredRun};
+use quorum_core::shell;
 use quorum_core::text::count;
-use quorum_core::{config, shell};
 use quorum_data::dataset::read_fields;
 use quorum_store::ledger::{ABSENT_LABELS, History, Ledger, WORDINGS};
 use quorum_store::rundir::LEDGER;
 use quorum_store::rundir::reviewed::{self, JOURNAL};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::{KnownLabel, Origin};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -57,7 +58,7 @@ pub fn find_labels_to_keep(
         return Ok((!last_decisions(&decisions).is_empty()).then(|| dir.join(JOURNAL)));
     }
     let history = Ledger::inspect(&dir.join(LEDGER))?;
-    let config = history.meta.get("config").and_then(|text| config::from_toml(text, "its ledger").ok());
+    let config = history.meta.get("config").and_then(|text| LOADER.parse_resolved(text, "its ledger").ok());
     let sources = config.map(|config| config.teacher.known_labels).unwrap_or_default();
     let is_table = |source: &str| Path::new(file_of(source)).exists() && find_reviewed_run(source).is_none();
     let has_its_tables = sources.iter().all(|source| is_table(source) && may_stand_in(source));

@@ -8,10 +8,11 @@ pub use rows::{RowIndex, RowKey};
 pub use voters::{ModelFiles, VoterKey};
 
 use super::error::PrepareError;
-use quorum_core::{RunConfig, TaskKind, config, shell};
+use quorum_core::{RunConfig, TaskKind, shell};
 use quorum_data::Dataset;
 use quorum_store::ledger::{History, Ledger, POOLED, ROW_KEYS, Write};
 use quorum_store::rundir::{LEDGER, RunDir, reviewed};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::teacher_answer::TeacherAnswer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -45,7 +46,7 @@ impl StoredRun {
 
     pub fn from_history(dir: &Path, history: History, data: &Dataset) -> Result<Self, PrepareError> {
         let no_run = || PrepareError::Unfit(format!("{} holds no run", shell::path(dir)));
-        let config = config::from_toml(history.meta.get("config").ok_or_else(no_run)?, "its ledger")?;
+        let config = LOADER.parse_resolved(history.meta.get("config").ok_or_else(no_run)?, "its ledger")?;
         let mut run = Self { dir: dir.into(), history, config, rows: RowIndex::default(), is_exact: true };
         match run.json(ROW_KEYS)? {
             Some(keys) => run.rows = RowIndex::new(keys),

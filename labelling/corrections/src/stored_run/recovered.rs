@@ -5,12 +5,13 @@ use crate::error::PrepareError;
 use crate::labels_table::Table;
 use crate::paths::file_beside;
 use crate::viewing::looked_at;
-use quorum_core::{TaskKind, config};
+use quorum_core::TaskKind;
 use quorum_data::template::Template;
 use quorum_data::{Dataset, without_images};
 use quorum_store::ledger::ROW_KEYS;
 use quorum_store::rundir::journal::{read_lines, write_lines};
 use quorum_store::rundir::{CONFIG, reviewed};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::known::KnownLabel;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -77,7 +78,7 @@ impl StoredRun {
     }
 
     fn search_own_data(&self, present: &Dataset) -> Result<Recovered, PrepareError> {
-        let config = config::load_resolved(&self.dir.join(CONFIG), &[]).unwrap_or_else(|_| self.config.clone());
+        let config = LOADER.load_resolved(&self.dir.join(CONFIG), &[]).unwrap_or_else(|_| self.config.clone());
         let (inputs, _) = looked_at(config, None)?;
         if let Some(found) = self.verify(inputs.train()) {
             return Ok(found);

@@ -19,14 +19,11 @@ pub(super) struct Annotations<'a> {
 }
 
 impl<'a> Annotations<'a> {
-    pub fn from_page(page: &Page<'a>, heeds_layers: bool) -> Result<Self, String> {
+    pub fn from_page(page: &Page<'a>) -> Result<Self, String> {
         let catalogue: Dict = page.xref().get(page.xref().root_id()).unwrap_or_default();
         let layers: Dict = catalogue.get::<Dict>(b"OCProperties").and_then(|all| all.get(b"D")).unwrap_or_default();
         let all = page.raw().get::<Array>(b"Annots");
         let visible = all.iter().flat_map(Array::filter_iter::<Dict>).filter(is_visible);
-        if !heeds_layers {
-            return Ok(Self { shown: visible.collect(), has_hidden: false });
-        }
         let (shown, hidden): (Vec<_>, Vec<_>) = visible.partition(|annotation| is_switched_on(annotation, &layers));
         // `hayro` does heed the layer of an appearance.
         let is_rendered = |annotation: &Dict| {

@@ -1,8 +1,6 @@
 //! Finds the values of a filled form that would not be rendered. Many scripts store only a value, and leave its
 //! appearance to the viewer.
 
-mod lenient;
-
 use super::advise_reprinting;
 use super::damage::read_text;
 use super::formats::{keep_comparable, may_be_formatted_from};
@@ -25,13 +23,13 @@ const MARKS: [&str; 8] = ["Ink", "StrikeOut", "Square", "Circle", "Line", "Polyg
 const MAX_PARENTS: usize = 32;
 
 /// The error ends with a remedy.
-pub(super) fn check_annotations(page: &Page, annotations: &[Dict], is_strict: bool) -> Result<(), String> {
+pub(super) fn check_annotations(page: &Page, annotations: &[Dict]) -> Result<(), String> {
     let may_be_stale = asks_for_new_appearances(page);
     for annotation in annotations {
         if !shows_mark(annotation) {
             return Err(advise_reprinting("an annotation on it is stored without its appearance"));
         }
-        if !shows_value(annotation, may_be_stale, is_strict) {
+        if !shows_value(annotation, may_be_stale) {
             let name = inherit_text(annotation, b"T");
             return Err(format!(
                 "the value of its form field `{name:.60}` has no current appearance; make one with `qpdf \
@@ -129,11 +127,10 @@ fn decode(text: &[u8]) -> String {
     }
 }
 
-fn shows_value(field: &Dict, may_be_stale: bool, is_strict: bool) -> bool {
+fn shows_value(field: &Dict, may_be_stale: bool) -> bool {
     let kind = find_owner(field, b"FT").get::<Name>(b"FT");
     match kind.as_ref().map(Name::as_str) {
         Some("Tx") if has_flag(field, PASSWORD) => true,
-        Some("Tx" | "Ch") if !is_strict => lenient::shows_value(field, may_be_stale),
         Some("Tx") => shows_text(field, &inherit_text(field, b"V"), may_be_stale),
         Some("Ch") => list_chosen_names(field).iter().any(|name| shows_text(field, name, may_be_stale)),
         Some("Btn") => shows_tick(field),

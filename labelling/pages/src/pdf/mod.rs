@@ -76,20 +76,17 @@ pub(crate) struct PdfPages<'a> {
     file: &'a Pdf,
     /// Renders with the bundled fonts.
     renderer: PageRenderer<'a>,
-    /// `None` under rules that use no installed fonts.
-    installed: Option<InstalledFonts>,
+    installed: InstalledFonts,
     font_use: FontUse,
-    is_strict: bool,
 }
 
 impl<'a> PdfPages<'a> {
-    pub fn new(file: &'a Pdf, is_strict: bool, uses_installed_fonts: bool) -> Self {
+    pub fn new(file: &'a Pdf) -> Self {
         Self {
             file,
             renderer: PageRenderer::new(Substitutes::default()),
-            installed: uses_installed_fonts.then(InstalledFonts::default),
+            installed: InstalledFonts::default(),
             font_use: FontUse::default(),
-            is_strict,
         }
     }
 
@@ -97,14 +94,13 @@ impl<'a> PdfPages<'a> {
     fn render_whole(&mut self, index: usize, scale: f32) -> Result<DynamicImage, String> {
         let page = &self.file.pages()[index];
         damage::check_page(page).map_err(advise_reprinting)?;
-        let annotations = Annotations::from_page(page, self.is_strict).map_err(advise_reprinting)?;
-        forms::check_annotations(page, &annotations.shown, self.is_strict)?;
+        let annotations = Annotations::from_page(page).map_err(advise_reprinting)?;
+        forms::check_annotations(page, &annotations.shown)?;
 
         let image = self.renderer.render(page, &annotations, scale)?;
         let Err(lost_text) = self.renderer.substitutes.check_text(page) else { return Ok(image) };
-        let Some(installed) = &self.installed else { return Err(advise_reprinting(lost_text)) };
 
-        if let Some(chosen) = fonts::list_needs(page).and_then(|needs| installed.choose(&needs)) {
+        if let Some(chosen) = fonts::list_needs(page).and_then(|needs| self.installed.choose(&needs)) {
             let renderer = PageRenderer::new(Substitutes::with_installed(chosen.clone()));
             let image = renderer.render(page, &annotations, scale)?;
             if renderer.substitutes.check_text(page).is_ok() {

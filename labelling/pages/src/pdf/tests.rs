@@ -4,7 +4,7 @@ use super::*;
 
 /// The colour of the upper left quarter, which these annotations cover. Layer 4 is on and layer 5 is off. Appearance 6
 /// is black, appearance 7 shows 42, and appearance 8 shows two times on two lines.
-fn render_annotations(annotations: &[&str], is_strict: bool) -> Result<[u8; 3], String> {
+fn render_annotations(annotations: &[&str]) -> Result<[u8; 3], String> {
     let list = annotations.join(" >> << /Rect [0 50 50 100] ");
     let to_form =
         |content: &str| format!("<< /BBox [0 0 99 99] /Length {} >> stream\n{content}\nendstream", content.len());
@@ -26,7 +26,7 @@ fn render_annotations(annotations: &[&str], is_strict: bool) -> Result<[u8; 3], 
         to_form("BT /F 9 Tf 0 12 Td (1:15) Tj 0 -12 Td (11:30) Tj ET"),
     );
     let file = open(file.into())?;
-    Ok(PdfPages::new(&file, is_strict, false).render_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
+    Ok(PdfPages::new(&file).render_whole(0, 0.5)?.to_rgb8().get_pixel(12, 12).0)
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn highlights_are_painted_and_hidden_layers_are_not() {
         ("/FT /Tx /V (1:15\r11:30) /AA << /K << >> >> /AP << /N 8 0 R >>", [255; 3]),
         ("/FT /Ch /V (11:30) /Opt [(1:15) (11:30)] /AA << /K << >> >> /AP << /N 8 0 R >>", [255; 3]),
     ] {
-        assert_eq!(render_annotations(&[annotation], true), Ok(colour), "{annotation}");
+        assert_eq!(render_annotations(&[annotation]), Ok(colour), "{annotation}");
     }
 }
 
@@ -75,8 +75,6 @@ fn what_a_viewer_shows_otherwise_is_refused() {
         (&["/FT /Tx /V (<42) /AA << /F << >> >> /AP << /N 7 0 R >>"], "form field"),
         (&["/AP << /N 6 0 R >> /OC 5 0 R", "/AP << /N 6 0 R >>"], "hidden layer"),
     ] {
-        assert!(render_annotations(annotations, true).unwrap_err().contains(reason), "{annotations:?}");
-        // A run with earlier rules keeps these documents.
-        assert_eq!(render_annotations(annotations, false).is_ok(), reason != "an annotation", "{annotations:?}");
+        assert!(render_annotations(annotations).unwrap_err().contains(reason), "{annotations:?}");
     }
 }

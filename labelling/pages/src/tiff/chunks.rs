@@ -122,7 +122,7 @@ mod tests {
     /// predictor, and then LZW tiles in RGB, inverted grey and one bit.
     #[test]
     fn extra_channels_and_tiles_leave_the_pixels_as_they_are() {
-        let mut pages = TiffPages::open(include_bytes!("chunks.tif"), true).unwrap();
+        let mut pages = TiffPages::open(include_bytes!("chunks.tif")).unwrap();
         assert_eq!(pages.count_pages(), 7);
         for index in 0..7 {
             let ink = if index < 5 { [200, 30, 90] } else { [0; 3] };

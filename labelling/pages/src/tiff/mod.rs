@@ -28,15 +28,14 @@ pub(crate) struct TiffPages<'a> {
     decoder: TiffDecoder<'a>,
     /// The indices of the file's images that are pages.
     pages: Vec<usize>,
-    reads_grey_alpha: bool,
 }
 
 impl<'a> TiffPages<'a> {
-    pub fn open(bytes: &'a [u8], reads_grey_alpha: bool) -> Result<Self, String> {
-        Self::list_pages(bytes, reads_grey_alpha).map_err(explain)
+    pub fn open(bytes: &'a [u8]) -> Result<Self, String> {
+        Self::list_pages(bytes).map_err(explain)
     }
 
-    fn list_pages(bytes: &'a [u8], reads_grey_alpha: bool) -> Decoded<Self> {
+    fn list_pages(bytes: &'a [u8]) -> Decoded<Self> {
         // The pixels are counted before they are decoded, and the process has a limit of its own.
         let mut decoder = Decoder::new(Cursor::new(bytes))?.with_limits(Limits::unlimited());
         let mut images = Vec::new();
@@ -53,7 +52,7 @@ impl<'a> TiffPages<'a> {
         let narrowest = full_widths.min().unwrap_or_default();
         let is_page = |&(width, kind): &(u32, u32)| kind & MASK == 0 && (kind & THUMBNAIL == 0 || width >= narrowest);
         let pages = (0..images.len()).filter(|&index| is_page(&images[index])).collect();
-        Ok(Self { bytes, decoder, pages, reads_grey_alpha })
+        Ok(Self { bytes, decoder, pages })
     }
 
     /// The size at which the current image has square pixels.
@@ -81,7 +80,7 @@ impl Document for TiffPages<'_> {
         check_pixels(width, height, max_pixels)?;
         let decoded = match fax::find_encoding(&mut self.decoder) {
             Some(encoding) => fax::decode(&mut self.decoder, self.bytes, encoding),
-            None => samples::decode(&mut self.decoder, self.bytes, self.reads_grey_alpha),
+            None => samples::decode(&mut self.decoder, self.bytes),
         };
         let mut image = decoded.map_err(explain)?;
         if image.width() != width || image.height() != height {

@@ -7,7 +7,7 @@ use tiff::decoder::DecodingResult;
 use tiff::tags::Tag;
 
 /// `file` is the whole TIFF.
-pub(super) fn decode(decoder: &mut TiffDecoder, file: &[u8], reads_grey_alpha: bool) -> Decoded<DynamicImage> {
+pub(super) fn decode(decoder: &mut TiffDecoder, file: &[u8]) -> Decoded<DynamicImage> {
     let (width, height) = decoder.dimensions()?;
     let colour = decoder.colortype()?;
     if has_reversed_bits(decoder) {
@@ -33,7 +33,7 @@ pub(super) fn decode(decoder: &mut TiffDecoder, file: &[u8], reads_grey_alpha: b
     let image = match colour {
         ColorType::Gray(bits @ (1 | 2 | 4)) => from_grey(unpack_grey(&samples, width as usize, bits.into())),
         ColorType::Gray(8 | 16) => from_grey(samples),
-        ColorType::Multiband { bit_depth: 8 | 16, num_samples: 2 } if reads_grey_alpha && is_black_zero => {
+        ColorType::Multiband { bit_depth: 8 | 16, num_samples: 2 } if is_black_zero => {
             let has_alpha = matches!(read_tag(decoder, Tag::ExtraSamples), Some(1 | 2));
             let to_rgba = |&[grey, alpha]: &[u8; 2]| [grey, grey, grey, if has_alpha { alpha } else { u8::MAX }];
             let pixels = samples.as_chunks().0.iter().flat_map(to_rgba).collect();

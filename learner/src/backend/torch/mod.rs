@@ -15,7 +15,7 @@ pub(crate) use ranks::Ranks;
 use super::{Backend, Context, Saved, Teacher};
 use crate::batch::{Packs, Part};
 use crate::checkpoint::distributed::{self, POLICY, TEACHER};
-use crate::checkpoint::{self, Draft, Files, Origin, State, Written};
+use crate::checkpoint::{self, Draft, Files, State, Written};
 use crate::error::LearnerError;
 use crate::metrics;
 use crate::objective::LogProbs;
@@ -126,8 +126,8 @@ fn should_offload(config: &RunConfig, version: u64) -> bool {
 
 impl Backend for Torch {
     fn load(&mut self, cx: Context<'_>, candidates: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
-        let origin = Origin { run_id: &cx.connection.session.reply.run_id, config_digests: &cx.config_digests() };
-        let (dir, state) = distributed::find_newest(cx.run_dir, candidates, origin, cx.group)?.unzip();
+        let run_id = &cx.connection.session.reply.run_id;
+        let (dir, state) = distributed::find_newest(cx.run_dir, candidates, run_id, cx.group)?.unzip();
 
         // Whatever the checkpoint does not store is read from the start model.
         let teachers = list_teachers(cx.config);

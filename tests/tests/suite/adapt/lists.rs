@@ -98,13 +98,3 @@ fn a_model_that_denies_a_listed_answer_is_stopped_until_the_list_has_its_words()
     project.output_of(answer);
     assert!(project.lines("out.jsonl").iter().all(|row| row["answer"] == "clean"));
 }
-
-#[test]
-fn a_run_of_earlier_rules_resumes_with_the_list_that_it_had() {
-    let project = Project::new();
-    fs::write(project.at("choices.txt"), "0 red\n1 green\n2 blue\n").unwrap();
-    let then = r#"--set data.rules=2 --set data.choices=[["0\u0020red"],["1\u0020green"],["2\u0020blue"]] --set data.choice_ids=[]"#;
-    let whole = project.train("whole", &format!("{ADAPT} {then}"));
-    project.output_of(&format!("{ADAPT} {then} --answers-only --set run.dir=begun"));
-    assert_eq!(project.train("begun", &format!("{ADAPT} --set eval.enabled=false")), whole);
-}

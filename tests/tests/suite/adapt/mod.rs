@@ -166,10 +166,8 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
 #[test]
 fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
     let project = Project::new();
-    // The correction does not help this model, so only the first rules apply it.
-    let adapt = format!("{ADAPT} --set pool.rules=1");
-    let whole = project.train("whole", &adapt);
-    let again = format!("{adapt} --set teacher.run=whole");
+    let whole = project.train("whole", ADAPT);
+    let again = format!("{ADAPT} --set teacher.run=whole");
     assert_eq!(project.train("again", &again), whole, "scores and features are taken over");
     let mut of_answer: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     for teacher_answer in teacher_answers(&project.at("whole"), "pool").values() {
@@ -178,12 +176,7 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         *selected += usize::from(teacher_answer.is_trained_on());
     }
     assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
-    for (name, set) in [
-        ("keep", "pool.keep=0.3"),
-        ("prior", "pool.prior=0"),
-        ("rules", "pool.rules=2"),
-        ("neighbours", "pool.neighbours=1"),
-    ] {
+    for (name, set) in [("keep", "pool.keep=0.3"), ("neighbours", "pool.neighbours=1")] {
         assert_ne!(project.train(name, &format!("{again} --set {set}")), whole, "{set}");
         let was = pseudo_labels(&project.at("whole"));
         let now = pseudo_labels(&project.at(name));
@@ -191,8 +184,7 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
         assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");
     }
-    assert!(project.read("rules.log").contains("the prior correction is off for 24 rows"));
-    assert_eq!(pseudo_labels(&project.at("rules")), pseudo_labels(&project.at("prior")));
+    assert!(project.read("whole.log").contains("the prior correction is off for 24 rows"));
 }
 
 #[test]

@@ -28,6 +28,9 @@ fn read_interface(name: &str) -> String {
 const CHANGED: &[&str] = &[
     "quorum.v1.Rollout.Submit:",
     ".rules =",
+    "anchor_share",
+    "quorum_vote_anchor_kept_ratio",
+    "PURPOSE_ANCHOR ",
     "#model: .run.epochs =",
     "#model: .replay.share =",
     "export --dtype default",

@@ -15,9 +15,9 @@ fn prepare(photos: usize) -> Folder {
     folder
 }
 
-fn vote(folder: &Folder, voter: &str, rules: u32) -> Value {
-    folder.run(&format!("{LABEL} --voter {voter} --set data.rules={rules} --to {rules}.jsonl")).unwrap();
-    folder.lines(&format!("{rules}.jsonl")).iter().map(|line| line["code"].clone()).collect()
+fn vote(folder: &Folder, voter: &str) -> Value {
+    folder.run(&format!("{LABEL} --voter {voter} --to voted.jsonl")).unwrap();
+    folder.lines("voted.jsonl").iter().map(|line| line["code"].clone()).collect()
 }
 
 /// Types into the written sheet, which is behind a summary and a backup, and exports the labels.
@@ -73,8 +73,7 @@ fn a_text_is_read_as_its_format_shows_it() {
         sheet.write_number_with_format(row, 1, number, &Format::new().set_num_format(code)).unwrap();
     }
     workbook.save(folder.at("votes.xlsx")).unwrap();
-    assert_eq!(vote(&folder, "votes.xlsx", 7), json!(["A#12", "INV-12", "1.10", "1.125", "555-0144", "1234", null]));
-    assert_eq!(vote(&folder, "votes.xlsx", 6), json!(["12", "12", "1.1", "1.125", "5550144", "1234", "00:00"]));
+    assert_eq!(vote(&folder, "votes.xlsx"), json!(["A#12", "INV-12", "1.10", "1.125", "555-0144", "1234", null]));
 }
 
 #[test]
@@ -86,8 +85,7 @@ fn the_zero_that_a_library_stores_for_a_formula_is_no_value() {
     sheet.write_formula(1, 1, "=1+1").unwrap();
     sheet.write_number(2, 1, 0).unwrap();
     workbook.save(folder.at("votes.xlsx")).unwrap();
-    assert_eq!(vote(&folder, "votes.xlsx", 7), json!([null, "0"]));
-    assert_eq!(vote(&folder, "votes.xlsx", 6), json!(["0", "0"]));
+    assert_eq!(vote(&folder, "votes.xlsx"), json!([null, "0"]));
 }
 
 #[test]
@@ -112,13 +110,12 @@ fn an_identifier_in_a_float_votes_only_with_all_its_digits() {
     let mut writer = Table::create(&folder.at("votes.parquet"), &columns).unwrap();
     writer.write(&columns).unwrap();
     writer.close().unwrap();
-    assert_eq!(vote(&folder, "votes.parquet", 7), json!(["12", "104", null]));
-    assert_eq!(vote(&folder, "votes.parquet", 6), json!(["12", "104", "9100000000000000"]));
+    assert_eq!(vote(&folder, "votes.parquet"), json!(["12", "104", null]));
 
     let folder = prepare(3);
     let lines = images.iter().zip(codes).map(|(image, code)| format!("{}\n", json!({"image": image, "code": code})));
     folder.write("votes.jsonl", &String::from_iter(lines));
-    assert_eq!(vote(&folder, "votes.jsonl", 7), json!(["12", "104", null]));
+    assert_eq!(vote(&folder, "votes.jsonl"), json!(["12", "104", null]));
 }
 
 #[test]

@@ -50,7 +50,6 @@ pub fn unusual(c: &RunConfig, known: &Known<'_>) -> Vec<String> {
     found.extend(seen_clearly(c, known));
     found.extend(blind_teacher(c, known));
     found.extend(nothing_to_blank(c, known));
-    found.extend(never_clear(c));
     found.extend(overruled_system(c, known.train));
     if let Some(test) = known.test {
         found.extend(unasked_set(c, test));
@@ -139,17 +138,6 @@ fn unasked_set(c: &RunConfig, test: &Dataset) -> Option<String> {
     ))
 }
 
-/// Anchors in groups too small for a clear majority.
-fn never_clear(c: &RunConfig) -> Option<String> {
-    let (size, key) = match c.imitates() {
-        true => (c.teacher.samples, "teacher.samples"),
-        false => (c.rollout.group_size, "rollout.group_size"),
-    };
-    (c.rollout.anchor_share > 0.0 && size < 4).then(|| {
-        format!("rollout.anchor_share has no effect: no majority of fewer than 4 responses is clear; raise {key}")
-    })
-}
-
 /// Blind votes on data without images.
 fn nothing_to_blank(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     (c.rollout.blind_share > 0.0 && known.train.records().iter().all(|r| r.images.is_empty()))
@@ -221,7 +209,6 @@ fn idle(c: &RunConfig) -> Option<String> {
         ("rollout.train_size", set.train_size != usual.train_size),
         ("rollout.refill", set.refill != usual.refill),
         ("rollout.max_lag", set.max_lag != usual.max_lag),
-        ("rollout.anchor_share", !c.imitates() && set.anchor_share != usual.anchor_share),
         ("rollout.blind_share", set.blind_share != usual.blind_share),
         ("objective.entropy_bonus", c.objective.entropy_bonus > 0.0),
     ];

@@ -188,6 +188,4 @@ fn gates_and_parameters_of_rewards_that_do_nothing_are_named() {
     let shadowed = line(|c| (c.config.vote.band_low, c.config.objective.negative_below) = (0.5, 0.5));
     assert!(shadowed.starts_with("objective.negative_below has no effect"), "{shadowed}");
     assert!(line(|c| c.config.rollout.blind_share = 0.5).ends_with("no question has an image"));
-    let small = line(|c| (c.config.rollout.anchor_share, c.config.rollout.group_size) = (0.5, 3));
-    assert!(small.starts_with("rollout.anchor_share has no effect"), "{small}");
 }

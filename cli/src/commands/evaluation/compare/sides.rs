@@ -32,6 +32,7 @@ use quorum_preflight::prepare::unlabelled_data;
 use quorum_preflight::prepare::unusual::describe_data;
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::COMPARE;
+use quorum_store::upgrade;
 use quorum_votes::inputs::{Model, RunInputs};
 use serde_json::json;
 use std::cell::Cell;
@@ -175,10 +176,12 @@ impl Sides {
         let eval_config = make_eval_config(&self.config, Path::new(""));
         let rows = Vec::from_iter(self.records.iter().map(|record| record.row));
         let start_model = self.history.meta.get("model_files");
-        let settings = quorum_core::config::digest(&eval_config);
-        let questions = digest_json(&json!([start_model, settings, self.data.shown_digest(), rows]));
-        let asked = AskedQuestions::new(digest_json(&json!([start_model, settings])), &self.records);
         let root = std::path::absolute(self.run_dir.join(COMPARE))?;
+        let name_questions =
+            |settings: &str| digest_json(&json!([start_model, settings, self.data.shown_digest(), rows]));
+        let settings = upgrade::choose_digest(&eval_config, |settings| root.join(name_questions(settings)).exists());
+        let questions = name_questions(&settings);
+        let asked = AskedQuestions::new(digest_json(&json!([start_model, settings])), &self.records);
         asked.save(&root.join(&questions))?;
 
         let dir_name = self.candidate.dir_name();

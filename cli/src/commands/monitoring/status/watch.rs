@@ -122,7 +122,7 @@ impl StatusDisplay {
     }
 
     fn state(&self) -> &str {
-        // Older coordinators report no state, so assume that they are running.
+        // Before the first reply, the run is taken to be running.
         match self.text("state") {
             "" => "running",
             state => state,

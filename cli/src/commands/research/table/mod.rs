@@ -39,7 +39,7 @@ pub struct TableOptions {
 pub fn run(run: &RunOptions, options: &TableOptions) -> anyhow::Result<()> {
     let file = options.file.as_ref().xor(run.config.as_ref()).context("name one file: quorum table TABLE.toml")?;
     ensure!(!has_settings(run), "a table's settings belong in {}: model, config, set", file.display());
-    let spec = runner::adopt_stored_rules(TableSpec::read(file)?);
+    let spec = TableSpec::read(file)?;
     let subruns = Subruns::new(run, (run.workers == 0).then_some(spec.workers));
     let trials = tuning::list_trials(&spec);
     check_cells(&spec, &trials)?;

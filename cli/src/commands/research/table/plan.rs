@@ -4,6 +4,7 @@ use super::spec::{Data, EarlierStage, Method, TableSpec};
 use crate::commands::research::synthesize::SynthesizeOptions;
 use clap::Args;
 use quorum_core::config::{self, ConfigError, RunConfig};
+use quorum_store::upgrade::LOADER;
 use std::path::{Path, PathBuf};
 
 /// Data settings for the output of `synthesize`, whatever the layout of its source.
@@ -134,7 +135,7 @@ impl Cell<'_> {
 pub(super) fn resolve_config(spec: &TableSpec, arguments: &[String]) -> Result<RunConfig, ConfigError> {
     let settings: Vec<String> =
         arguments.iter().filter_map(|argument| argument.strip_prefix("--set=")).map(str::to_owned).collect();
-    config::load(spec.config.as_deref(), &settings)
+    LOADER.load(spec.config.as_deref(), &settings)
 }
 
 /// Arguments for evaluating on `test`. They are the same for every model: a run contributes only its weights.
@@ -154,14 +155,6 @@ fn data_arguments(spec: &TableSpec, data: &Data, key: &str) -> Vec<String> {
     arguments
 }
 
-/// What [`TableSpec::first_rules`] adds to the arguments.
-pub(super) const FIRST_RULES: [&str; 2] = ["--set=data.rules=1", "--set=vote.rules=1"];
-
-/// The argument that keeps a table's older `pool.rules`.
-pub(super) fn pool_rules_argument(spec: &TableSpec) -> Option<String> {
-    spec.pool_rules.map(|version| format!("--set=pool.rules={version}"))
-}
-
 /// Arguments shared by all stages. If the table names neither a model nor a config file, the bundled `preset` is used.
 fn shared_arguments(spec: &TableSpec, preset: &str) -> Vec<String> {
     let mut arguments = Vec::new();
@@ -174,10 +167,6 @@ fn shared_arguments(spec: &TableSpec, preset: &str) -> Vec<String> {
     if let Some(model) = &spec.model {
         arguments.push(format_path_setting("model.path", model));
     }
-    if spec.first_rules {
-        arguments.extend(FIRST_RULES.map(str::to_owned));
-    }
-    arguments.extend(pool_rules_argument(spec));
     arguments.extend(format_settings(&spec.set));
     // Another run may be using the default ports.
     arguments.extend(["cluster.listen", "cluster.http"].map(|key| format!("--set={key}=127.0.0.1:0")));

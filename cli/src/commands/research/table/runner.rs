@@ -4,8 +4,7 @@
 use super::cells::{Cost, FinishedCell};
 use super::inputs::InputDigests;
 use super::plan::{
-    Cell, FIRST_RULES, PlannedStage, append_suffix, evaluation_arguments, format_path_setting, model_path,
-    pool_rules_argument, resolve_config,
+    Cell, PlannedStage, append_suffix, evaluation_arguments, format_path_setting, model_path, resolve_config,
 };
 use super::spec::{Data, TableSpec};
 use crate::answers::results::{self, Answered};
@@ -13,8 +12,9 @@ use crate::answers::synthesis::Summary;
 use crate::runs::json::read_json;
 use crate::runs::subrun::{Subruns, run_quietly};
 use anyhow::{Context, ensure};
-use quorum_core::config::{self, exported, load_resolved};
+use quorum_core::config::exported;
 use quorum_store::rundir::{CONFIG, REPORT};
+use quorum_store::upgrade::{self, LOADER};
 use std::path::{Path, PathBuf};
 
 /// Runs the cells of a table, reusing every result that is already there.
@@ -53,7 +53,7 @@ impl CellRunner<'_> {
         // A stage's result also depends on the arguments of all earlier stages.
         let mut arguments = self.digests.train(cell.train);
         for stage in cell.plan_stages(self.spec) {
-            arguments.extend(describe_settings(self.spec, &stage.arguments)?);
+            arguments.extend(describe_settings(self.spec, &stage.arguments, &stage.result)?);
             arguments.extend_from_slice(&stage.synthesize);
             self.check_or_save_arguments(&stage.result, &arguments)?;
 
@@ -95,7 +95,7 @@ impl CellRunner<'_> {
         let model = model_path(run);
         self.subruns.export(run, &model)?;
         // All cells are asked as the table's start model is, whatever prompt a stage trained with.
-        let start_model = load_resolved(&run.join(CONFIG), &[])?.model.path;
+        let start_model = LOADER.load_resolved(&run.join(CONFIG), &[])?.model.path;
         if exported::has_settings(&start_model) {
             std::fs::copy(Path::new(&start_model).join(exported::FILE), model.join(exported::FILE))?;
         } else {
@@ -108,7 +108,7 @@ impl CellRunner<'_> {
     fn evaluate(&self, run: Option<&Path>, test: &Data, to: &Path) -> anyhow::Result<Option<Vec<Answered>>> {
         let mut arguments = evaluation_arguments(self.spec, test);
         let mut description = self.digests.test(test);
-        description.extend(describe_settings(self.spec, &arguments)?);
+        description.extend(describe_settings(self.spec, &arguments, to)?);
         self.check_or_save_arguments(to, &description)?;
 
         if !to.exists() && !self.only_read {
@@ -151,50 +151,12 @@ fn answers_path(run: &Path, test: &Data) -> PathBuf {
     append_suffix(run, &format!("-on-{}.jsonl", test.name))
 }
 
-/// The arguments without the implicit rule versions, plus the digest of the resolved configuration (including the
-/// `config` file).
-fn describe_settings(spec: &TableSpec, arguments: &[String]) -> anyhow::Result<Vec<String>> {
-    let digest = config::digest(&resolve_config(spec, arguments)?);
-    let mut lines = arguments.to_vec();
-    if spec.first_rules {
-        lines.retain(|line| !FIRST_RULES.contains(&line.as_str()));
-    }
-    if let Some(pool_rules) = pool_rules_argument(spec) {
-        lines.retain(|line| *line != pool_rules);
-    }
-    lines.push(format!("configuration {digest:.16}"));
-    Ok(lines)
-}
-
-/// The `pool.rules` of the run in `dir`, if they were the default then, and today's would give another result.
-fn find_older_pool_rules(dir: &Path) -> Option<u32> {
-    let stored = config::load_resolved(&dir.join(CONFIG), &[]).ok()?;
-    let arguments = std::fs::read_to_string(append_suffix(dir, ".args")).ok()?;
-    let mut renewed = stored.clone();
-    renewed.pool.rules = config::PoolSection::default().rules;
-    let differs = config::digest(&renewed) != config::digest(&stored);
-    (differs && !arguments.contains("pool.rules")).then_some(stored.pool.rules)
-}
-
-/// Adopts the rule versions of existing results: the data and answer rules of the baseline evaluation, and the runs'
-/// rules for the pool.
-pub(super) fn adopt_stored_rules(mut spec: TableSpec) -> TableSpec {
-    let runs = std::fs::read_dir(&spec.out).into_iter().flatten().flatten();
-    spec.pool_rules = runs.filter_map(|run| find_older_pool_rules(&run.path())).max();
-
-    let older_spec = TableSpec { first_rules: true, ..spec.clone() };
-    let began_under_first_rules = older_spec.evaluation_sets().any(|test| has_matching_baseline(&older_spec, test));
-    if began_under_first_rules { older_spec } else { spec }
-}
-
-/// Whether the start model's stored evaluation on `test` has the settings that `spec` gives it.
-fn has_matching_baseline(spec: &TableSpec, test: &Data) -> bool {
-    let stored = std::fs::read_to_string(spec.out.join(format!("start-{}.jsonl.args", test.name)));
-    let expected = describe_settings(spec, &evaluation_arguments(spec, test));
-    match (stored, expected) {
-        (Ok(stored), Ok(expected)) => stored.trim_end().ends_with(&expected.join("\n")),
-        _ => false,
-    }
+/// The arguments, and the digest of the configuration that they and the `config` file give for `result`.
+fn describe_settings(spec: &TableSpec, arguments: &[String], result: &Path) -> anyhow::Result<Vec<String>> {
+    let describe = |digest: &str| format!("configuration {digest:.16}");
+    let stored = std::fs::read_to_string(append_suffix(result, ".args")).unwrap_or_default();
+    let digest = upgrade::choose_digest(&resolve_config(spec, arguments)?, |digest| stored.contains(&describe(digest)));
+    Ok([arguments, &[describe(&digest)]].concat())
 }
 
 /// Removes a file or directory if it exists.
@@ -204,29 +166,4 @@ fn remove_if_present(path: &Path) -> anyhow::Result<()> {
     }
     let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
     removed.with_context(|| format!("cannot remove {}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_table_keeps_older_pool_rules_only_where_they_matter_and_were_not_asked_for() {
-        let out = tempfile::tempdir().unwrap();
-        let run = out.path().join("run");
-        std::fs::create_dir(&run).unwrap();
-        let find = |recipe: &str, rules: &str, arguments: &str| {
-            let stored =
-                config::load(None, &["model.path=m", "data.train=d", recipe, rules].map(String::from)).unwrap();
-            std::fs::write(run.join(CONFIG), config::to_toml(&stored).unwrap()).unwrap();
-            std::fs::write(append_suffix(&run, ".args"), arguments).unwrap();
-            // An unreadable configuration would also give `None`.
-            config::load_resolved(&run.join(CONFIG), &[]).unwrap();
-            find_older_pool_rules(&run)
-        };
-        assert_eq!(find("recipe=adapt", "pool.rules=1", ""), Some(1));
-        assert_eq!(find("recipe=adapt", "pool.rules=2", ""), Some(2));
-        assert_eq!(find("recipe=adapt", "pool.rules=2", "--set=pool.rules=2"), None);
-        assert_eq!(find("recipe=mm_upt_lora", "pool.rules=2", ""), None);
-    }
 }

@@ -43,12 +43,6 @@ pub(super) struct TableSpec {
     pub train: Vec<Data>,
     pub test: Vec<Data>,
     pub tuning: Option<Tuning>,
-    /// Whether `out` was begun under version 1 of the data and answer rules, which it keeps.
-    #[serde(skip)]
-    pub first_rules: bool,
-    /// The older version of `pool.rules` that `out` was begun under, if any.
-    #[serde(skip)]
-    pub pool_rules: Option<u32>,
 }
 
 fn one() -> u64 {

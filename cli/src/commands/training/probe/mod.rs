@@ -15,11 +15,11 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
-use quorum_core::config::examine;
 use quorum_core::probe::{Forecast, Outlook};
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::unusual::misplaced;
 use quorum_preflight::prepare::{RunRequest, configuration};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::sample_only::SampleOnly;
 use setup::ProbeSetup;
 use std::process::ExitCode;
@@ -50,7 +50,7 @@ pub(crate) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
     let scratch = ScratchDir::new("probe");
     let setup = ProbeSetup::prepare(&config, options.prompts, &scratch.0)?;
     let mut command = Subruns::new(run, options.workers).sample(&setup.config, SampleOnly::Probe)?;
-    if let Some(preset) = examine(request.config.as_deref(), &request.set).recipe
+    if let Some(preset) = LOADER.examine(request.config.as_deref(), &request.set).recipe
         && misplaced(preset, &config).is_none()
     {
         // The child has all settings already. The name keeps it from warning about the preset's own.

@@ -3,7 +3,6 @@
 use super::setup::ProbeSetup;
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
-use quorum_core::anchor::Anchors;
 use quorum_core::group::Group;
 use quorum_core::health::Point;
 use quorum_core::probe::votes::VoteKnowledge;
@@ -113,11 +112,10 @@ fn estimate_workload(setup: &ProbeSetup, has_images: bool) -> GroupWorkload {
     let real = &setup.real;
     let steps = real.run.steps;
     let per_step = u64::from(real.rollout.prompts_per_step);
-    let anchors = Anchors::from_config(real, setup.questions as usize).count_in_run(steps);
     let asks_blind = real.objective.kind.samples() && has_images;
     let blinded = if asks_blind { steps * u64::from(real.prompts_of_share(real.rollout.blind_share)) } else { 0 };
     let trained = steps as f64 * per_step as f64;
-    let extra_groups = (anchors + blinded) as f64;
+    let extra_groups = blinded as f64;
     if !real.imitates() {
         return GroupWorkload { sampled: trained + extra_groups, trained };
     }

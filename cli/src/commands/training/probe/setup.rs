@@ -113,7 +113,6 @@ fn make_probe_config(real: &RunConfig, data: &Path, dir: &Path, prompts: usize, 
     config.rollout.refill = 0;
     config.rollout.blind_share = 0.0;
     config.objective.blind_weight = 1.0;
-    config.rollout.anchor_share = 0.0;
     // Skip the augmentation ramp, since most of the real run uses full strength.
     config.view.ramp_steps = 0;
     // The probe's rows have neither labels nor other columns.

@@ -3,12 +3,13 @@
 use crate::options::RunOptions;
 use crate::options::command_line::format_own_command;
 use quorum_cluster::logging::notify;
-use quorum_core::{config, shell};
+use quorum_core::shell;
 use quorum_model::{Arithmetic, ModelConfig};
 use quorum_preflight::plan::Model;
 use quorum_preflight::plan::advice::{Advice, Recommendation};
 use quorum_preflight::plan::time::{Job, runs_on_cpus};
 use quorum_preflight::prepare::RunRequest;
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::{Path, PathBuf};
 
@@ -46,7 +47,7 @@ pub(in crate::commands) fn check_known_labels(options: &RunOptions) -> anyhow::R
         return Ok(());
     }
     let request = options.request();
-    let mistakes = config::load(request.config.as_deref(), &request.set).err().map(|error| error.mistakes());
+    let mistakes = LOADER.load(request.config.as_deref(), &request.set).err().map(|error| error.mistakes());
     if !mistakes.iter().flatten().any(|mistake| mistake.starts_with("teacher.run needs a teacher")) {
         return Ok(());
     }

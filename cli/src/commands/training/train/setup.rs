@@ -18,6 +18,7 @@ use quorum_preflight::prepare::general::checks_at_end;
 use quorum_preflight::prepare::{Prepared, RunRequest, label_limit, prepare};
 use quorum_store::mirror::{self, Bucket};
 use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::Path;
 
@@ -43,11 +44,6 @@ pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunReq
         request.resume = voters::train::find_interrupted(&request);
     }
     restore_from_mirror(options, &mut request).await?;
-    if let Some(choices) = &options.choices
-        && let Some(dir) = request.resume.clone()
-    {
-        choices.reuse_stored_choices(&dir, &mut request);
-    }
     Ok(request)
 }
 
@@ -99,7 +95,7 @@ pub(super) fn place_on_devices(
     }
     let stored = match &request.resume {
         Some(dir) if options.auto.is_some() || !options.engine_url.is_empty() => {
-            Some(config::load_resolved(&dir.join(CONFIG), &[])?)
+            Some(LOADER.load_resolved(&dir.join(CONFIG), &[])?)
         }
         _ => None,
     };

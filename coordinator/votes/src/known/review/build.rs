@@ -4,10 +4,9 @@ use super::{Item, ListVotes, Review, ReviewPool};
 use crate::fusion::Fusion;
 use crate::known::EarlierRow;
 use crate::known::disputes::SureRows;
-use crate::known::sources::{Label, Mixing, Sources};
+use crate::known::sources::{Label, Sources};
 use crate::known::spread::Spread;
 use crate::table::{NO_ANSWER, Pool, Row, Table, decode_features};
-use quorum_core::config::PoolSection;
 use quorum_core::fusion::Ballot;
 use quorum_core::pool::{Similarity, answers_recur};
 use quorum_data::schema::ItemShares;
@@ -17,7 +16,6 @@ impl Review {
     /// Adds a table's rows. They have no labels until [`Self::shuffle`] and [`Self::decide`] are called.
     pub(crate) fn add_table(&mut self, table: &Table, fusion: Option<&Fusion>) {
         self.voters = fusion.map(find_adjustable_voters).unwrap_or_default();
-        self.keeps_spellings = table.config.pool.keeps_spellings();
         let mut earlier = HashMap::<&str, Vec<&EarlierRow>>::new();
         for row in &table.inputs.earlier_rows {
             earlier.entry(&row.question).or_default().push(row);
@@ -34,13 +32,11 @@ impl Review {
     }
 
     fn add_pool(&mut self, table: &Table, pool: &Pool, earlier: &[&EarlierRow]) {
-        let rules = &table.config.pool;
         let rows = self.add_items(pool);
         let mut answers = pool.answers.clone();
-        let mixing = choose_mixing(rules);
-        let field = pool.rows[0].record.field.as_ref().filter(|_| mixing == Mixing::Adjusted);
+        let field = pool.rows[0].record.field.as_ref();
         let absent = field.map(|question| answers.number(question.absent_label()));
-        let mut sources = Sources::new(self.voters.len(), mixing, absent);
+        let mut sources = Sources::new(self.voters.len(), absent);
         let has_lists = pool.values.lists.is_some();
         for row in &rows {
             // The voted list may be no voter's own, so other weights must not put one of theirs in its place.
@@ -66,7 +62,7 @@ impl Review {
         // Labels spread only if answers are classes. A few new images cannot show that without the earlier ones.
         let leaders = (0..sources.rows()).filter_map(|row| sources.label_free(row));
         let has_classes = !earlier.is_empty() && (answers.is_exact() || answers_recur(leaders));
-        let spreads = |row: &Row| rules.neighbours > 0 && (row.is_pooled || has_classes);
+        let spreads = |row: &Row| table.config.pool.neighbours > 0 && (row.is_pooled || has_classes);
         let similarity = compare_images(pool, &rows, earlier, spreads);
         let list_votes = |voter: usize| {
             Vec::from_iter(rows.iter().map(|row| row.ballots.get(voter).and_then(Ballot::answer).unwrap_or(NO_ANSWER)))
@@ -74,7 +70,6 @@ impl Review {
         self.pools.push(ReviewPool {
             answers,
             sure: SureRows::find(&sources),
-            finds_better_voter: rules.finds_better_voter(),
             spread: Spread::new(sources, similarity),
             earlier: labels,
             weights: self.voters.iter().filter_map(|&voter| pool.weights.get(voter).copied()).collect(),
@@ -134,16 +129,6 @@ fn find_fullest_copies<'a>(rows: &[Row], contents: &'a [String]) -> HashMap<&'a 
         }
     }
     fullest
-}
-
-fn choose_mixing(rules: &PoolSection) -> Mixing {
-    if rules.weighs_by_labels() {
-        Mixing::Adjusted
-    } else if rules.expects_corrections() {
-        Mixing::Takeover
-    } else {
-        Mixing::Fitted
-    }
 }
 
 /// The voters whose weight the known labels may change. A share that was set by hand must stay as it is.

@@ -11,7 +11,7 @@ pub use report::{ChangedLabel, SpotChecks};
 use super::disputes::{LabelledPool, SureRows};
 use super::estimate::{Counts, Estimate, Finding};
 use super::shares::choose_shares;
-use super::sources::{Label, Mixing};
+use super::sources::Label;
 use super::spread::{Prediction, Spread};
 use super::summary::EarlierLabels;
 use super::{KnownLabel, Origin};
@@ -36,7 +36,6 @@ struct ReviewPool {
     /// The labels of those earlier rows.
     earlier: Vec<Label>,
     sure: SureRows,
-    finds_better_voter: bool,
     /// The label-free weights of [`Review::voters`].
     weights: Vec<f32>,
     /// For each of the run's voters, its answer to each item, or [`NO_ANSWER`].
@@ -105,7 +104,6 @@ pub struct Review {
     pools: Vec<ReviewPool>,
     /// The voters whose ballots are sources, after the pseudo-label.
     voters: Vec<usize>,
-    keeps_spellings: bool,
     /// The newest decision on each item.
     decided: Vec<Option<Box<Decision>>>,
     /// The undecided item whose likeliest answer has the smallest lead. Ties follow the draw backwards, so that they
@@ -190,12 +188,7 @@ impl Review {
         let mut labelled = Vec::new();
         for (pool, labels) in self.pools.iter().zip(&mut labels_by_pool) {
             labels.extend(&pool.earlier);
-            labelled.push(LabelledPool {
-                sources: &pool.spread.sources,
-                sure: pool.sure,
-                labels,
-                finds_better_voter: pool.finds_better_voter,
-            });
+            labelled.push(LabelledPool { sources: &pool.spread.sources, sure: pool.sure, labels });
         }
         let weights = Vec::from_iter(self.pools.iter().map(|pool| &pool.weights[..]));
         let shares = choose_shares(&labelled, &weights, self.skips_much());
@@ -323,7 +316,7 @@ impl Review {
         };
         let Some(decision) = self.label(index) else { return guess };
         let answer = decision.label.answer.as_deref();
-        let is_free_text = self.keeps_spellings && !self.pools[item.pool].answers.is_exact();
+        let is_free_text = !self.pools[item.pool].answers.is_exact();
         let is_respelled = is_free_text && answer != self.name(item, decision.answer);
         let changed = Some(decision.answer) != item.label_free || is_respelled;
         Guess { answer, answer_id: Some(decision.answer), confidence: 1.0, by_person: true, changed, ..guess }
@@ -372,10 +365,8 @@ impl Review {
         for (&voter, &share) in self.voters.iter().zip(voter_shares) {
             weights[voter] += share as f32;
         }
-        if spread.sources.mixing == Mixing::Adjusted {
-            let total: f32 = weights.iter().sum();
-            weights.iter_mut().for_each(|weight| *weight /= total);
-        }
+        let total: f32 = weights.iter().sum();
+        weights.iter_mut().for_each(|weight| *weight /= total);
         let is_reweighed = self.voters.len() > 1 && voter_shares.iter().any(|share| *share != 0.0);
         is_reweighed.then_some(weights)
     }

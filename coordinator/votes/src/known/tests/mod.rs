@@ -130,7 +130,6 @@ fn corrections_new_answers_and_none_of_these_spread_once_two_labels_bear_that_ou
     }
     assert_eq!(count_wrong(&pool.relabel([(2, "plum")])), 39, "one label proves nothing");
     let relabel = |set, labels: &[_]| count_wrong(&TestPool::new(80, 3.0, &[set], scores).relabel(labels.to_vec()));
-    assert_eq!(relabel("pool.rules=3", &[(2, "plum")]), 20, "stored runs keep their rules");
     assert_eq!(relabel("pool.neighbours=0", &[(2, "plum"), (6, "plum")]), 38);
 }
 

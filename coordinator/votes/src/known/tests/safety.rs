@@ -3,12 +3,10 @@
 use super::*;
 
 const ROWS: usize = 240;
-const NEWEST: &str = "pool.rules=6";
-const RULES: [&str; 3] = ["pool.rules=3", "pool.rules=4", NEWEST];
 
 /// Voters without features. Each is right on this share of the rows, and those of one name share their errors.
-fn with_files(files: [(&str, f64); 3], rules: &str) -> TestPool {
-    let mut pool = TestPool::new(ROWS, 0.0, &["teacher.voters=['a', 'b', 'c']", rules], noisy(0.0));
+fn with_files(files: [(&str, f64); 3]) -> TestPool {
+    let mut pool = TestPool::new(ROWS, 0.0, &["teacher.voters=['a', 'b', 'c']"], noisy(0.0));
     for (row, answer) in &mut pool.answered {
         let ballot = |(name, right): (&str, f64)| {
             let mut noise = Stream::named(name, &[*row]);
@@ -28,47 +26,39 @@ fn corrections(labelled: &Labelled) -> Vec<(usize, &'static str)> {
 #[test]
 fn corrections_do_not_hand_the_vote_to_a_worse_voter() {
     let files = [("good", 0.85), ("fair", 0.75), ("poor", 0.55)];
-    for rules in RULES {
-        let mut pool = with_files(files, rules);
-        let all = corrections(&pool.relabel([]));
-        for count in [5, all.len() / 2, all.len()] {
-            assert_eq!(count_wrong(&pool.relabel(all[..count].to_vec())), all.len() - count, "{rules}");
-        }
+    let mut pool = with_files(files);
+    let all = corrections(&pool.relabel([]));
+    for count in [5, all.len() / 2, all.len()] {
+        assert_eq!(count_wrong(&pool.relabel(all[..count].to_vec())), all.len() - count);
     }
-    let all = corrections(&with_files(files, RULES[0]).relabel([]));
-    assert!(count_wrong(&with_files(files, "pool.rules=2").relabel(all)) > 0, "stored runs keep their rules");
 }
 
 #[test]
 fn corrections_of_one_class_do_not_hand_the_vote_to_a_voter_that_favours_it() {
-    for rules in RULES {
-        let mut pool = with_files([("good", 0.6), ("fair", 0.6), ("plums", 0.0)], rules);
-        for (_, answer) in &mut pool.answered {
-            answer.ballots[2].answers[0].0 = "plum".into();
-        }
-        let plums = Vec::from_iter(corrections(&pool.relabel([])).into_iter().filter(|(_, name)| *name == "plum"));
-        assert!(plums.len() > 10);
-        assert_eq!(pool.relabel(plums).known.unwrap().changed, 0);
+    let mut pool = with_files([("good", 0.6), ("fair", 0.6), ("plums", 0.0)]);
+    for (_, answer) in &mut pool.answered {
+        answer.ballots[2].answers[0].0 = "plum".into();
     }
+    let plums = Vec::from_iter(corrections(&pool.relabel([])).into_iter().filter(|(_, name)| *name == "plum"));
+    assert!(plums.len() > 10);
+    assert_eq!(pool.relabel(plums).known.unwrap().changed, 0);
 }
 
 #[test]
 fn fifty_labels_overrule_two_voters_that_share_their_errors() {
-    for rules in RULES {
-        let mut pool = with_files([("good", 0.95), ("weak", 0.6), ("weak", 0.6)], rules);
-        let before = pool.relabel([]);
-        assert!(count_wrong(&before) > 80);
-        let mut review = pool.review(&before);
-        pool.review_rows(&mut review, &mut Vec::new(), 50, 0.25);
-        assert!(count_errors(&review) < 20, "{}", count_errors(&review));
-        assert!(count_wrong(&pool.relabel((0..50).map(|row| (row, NAMES[row % 4])))) < 20);
-    }
+    let mut pool = with_files([("good", 0.95), ("weak", 0.6), ("weak", 0.6)]);
+    let before = pool.relabel([]);
+    assert!(count_wrong(&before) > 80);
+    let mut review = pool.review(&before);
+    pool.review_rows(&mut review, &mut Vec::new(), 50, 0.25);
+    assert!(count_errors(&review) < 20, "{}", count_errors(&review));
+    assert!(count_wrong(&pool.relabel((0..50).map(|row| (row, NAMES[row % 4])))) < 20);
 }
 
 /// The wrong labels that 50 random ones leave, beside a good voter and two poor ones that mostly agree.
-fn count_wrong_beside_copies(seed: u64, rules: &str) -> usize {
+fn count_wrong_beside_copies(seed: u64) -> usize {
     let names = ["good", "poor", "other"].map(|name| format!("{name}{seed}"));
-    let mut pool = with_files([(&names[0], 0.96), (&names[1], 0.55), (&names[2], 0.55)], rules);
+    let mut pool = with_files([(&names[0], 0.96), (&names[1], 0.55), (&names[2], 0.55)]);
     let mut noise = Stream::named("copies", &[seed]);
     for (row, answer) in &mut pool.answered {
         if noise.uniform(*row) < 0.75 {
@@ -80,9 +70,8 @@ fn count_wrong_beside_copies(seed: u64, rules: &str) -> usize {
 
 #[test]
 fn random_labels_overrule_two_poor_voters_that_mostly_agree() {
-    let count_worst = |rules: &str| (0..12).map(|seed| count_wrong_beside_copies(seed, rules)).max().unwrap();
-    assert!(count_worst(NEWEST) < ROWS * 7 / 100, "{}", count_worst(NEWEST));
-    assert!(count_worst("pool.rules=5") > ROWS / 5, "stored runs keep their rules");
+    let worst = (0..12).map(count_wrong_beside_copies).max().unwrap();
+    assert!(worst < ROWS * 7 / 100, "{worst}");
 }
 
 #[test]
@@ -93,15 +82,11 @@ fn random_labels_overrule_a_confident_voter_beside_a_better_one_with_flat_scores
         let lead = if voter == 0 { 1.2 } else { 20.0 };
         std::array::from_fn(|class| if class == answer { lead } else { 1.0 })
     };
-    let count_left = |rules: &str| {
-        let mut pool = TestPool::new(ROWS, 0.0, &[rules, "pool.neighbours=0"], scores);
-        for ballot in pool.answered.iter_mut().flat_map(|(_, answer)| &mut answer.ballots) {
-            ballot.features = None;
-        }
-        count_wrong(&pool.relabel((0..80).map(|row| (row, NAMES[row % 4]))))
-    };
-    assert_eq!(count_left(NEWEST), 0);
-    assert!(count_left("pool.rules=5") > ROWS / 5);
+    let mut pool = TestPool::new(ROWS, 0.0, &["pool.neighbours=0"], scores);
+    for ballot in pool.answered.iter_mut().flat_map(|(_, answer)| &mut answer.ballots) {
+        ballot.features = None;
+    }
+    assert_eq!(count_wrong(&pool.relabel((0..80).map(|row| (row, NAMES[row % 4])))), 0);
 }
 
 /// A model with scores and features, beside a file that gives each class one of these `answers`.
@@ -132,7 +117,7 @@ fn the_prior_is_corrected_where_a_models_scores_divide_a_files_vote() {
 
 #[test]
 fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
-    let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)], NEWEST);
+    let mut pool = with_files([("good", 0.9), ("fair", 0.8), ("poor", 0.6)]);
     let before = pool.relabel([]);
     let is_easy = |row: &usize| before.labels[*row].1.confidence() > 0.99;
     let easy = (0..ROWS).filter(is_easy).take(50).map(|row| (row, NAMES[row % 4]));
@@ -141,7 +126,7 @@ fn confirming_the_easy_rows_does_not_make_corrections_a_sample() {
 
 #[test]
 fn labels_of_one_answer_do_not_reward_a_voter_for_always_giving_it() {
-    let mut pool = with_files([("good", 0.7), ("fair", 0.7), ("plums", 0.7)], NEWEST);
+    let mut pool = with_files([("good", 0.7), ("fair", 0.7), ("plums", 0.7)]);
     for (_, answer) in pool.answered.iter_mut().step_by(2) {
         answer.ballots[2].answers[0].0 = "plum".into();
     }
@@ -151,7 +136,7 @@ fn labels_of_one_answer_do_not_reward_a_voter_for_always_giving_it() {
 
 #[test]
 fn a_review_in_which_the_right_rows_are_skipped_is_no_sample() {
-    let mut pool = with_files([("good", 0.85), ("fair", 0.8), ("poor", 0.7)], NEWEST);
+    let mut pool = with_files([("good", 0.85), ("fair", 0.8), ("poor", 0.7)]);
     let before = pool.relabel([]);
     let mut review = pool.review(&before);
     let mut labels = Vec::new();

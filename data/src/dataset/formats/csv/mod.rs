@@ -23,35 +23,30 @@ use std::sync::Arc;
 const HUGE_ROW_BYTES: usize = 1 << 20;
 /// Ctrl-Z, with which DOS programs end a file.
 const END_OF_FILE_MARK: &str = "\u{1a}";
-const BOM_AND_QUOTE: &[u8] = b"\xef\xbb\xbf\"";
 
 struct Csv {
     text: Arc<TextFile>,
     dialect: Dialect,
-    /// Whether to skip titles above the header, rows of blank cells and repeated headers.
-    lenient: bool,
-    /// Whether to remove the spaces around each cell.
-    trims_cells: bool,
     /// Where the header begins.
     start: Position,
     names: Names,
 }
 
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
-    let text = TextFile::open(path, options.rules())?;
-    let delimiters = choose_delimiters(path, options);
+    let text = TextFile::open(path)?;
+    let delimiters = choose_delimiters(path);
     let (csv, header) = read_header(&text, delimiters, options).map_err(|error| DataError::io(path, error))?;
     Ok((Box::new(csv), header))
 }
 
 /// The delimiters to try, the likeliest first.
-fn choose_delimiters(path: &Path, options: &OpenOptions) -> &'static [u8] {
+fn choose_delimiters(path: &Path) -> &'static [u8] {
     let extension = path.extension().unwrap_or_default();
     let is_tsv = extension.eq_ignore_ascii_case("tsv") || extension.eq_ignore_ascii_case("tab");
     if !is_tsv {
         return DELIMITERS;
     }
-    if options.rules().dialects { b"\t,;|" } else { b"\t" }
+    b"\t,;|"
 }
 
 /// Reads the header with the delimiter that fits best, and returns a reader that uses that delimiter.
@@ -64,16 +59,9 @@ fn read_header(text: &Arc<TextFile>, delimiters: &[u8], options: &OpenOptions) -
         let rank = (known_columns, csv.names.len());
         Ok(Some(Candidate { header: csv, rank }))
     })?;
-    let mut csv = best.ok_or_else(|| io::Error::other("it has no header"))?;
+    let csv = best.ok_or_else(|| io::Error::other("it has no header"))?;
 
-    // In version 1 of the rules, quote marks after a byte order mark are text.
-    if !csv.lenient
-        && first_bytes.starts_with(BOM_AND_QUOTE)
-        && let Some(name) = csv.names.0.first_mut()
-    {
-        *name = format!("\"{name}\"");
-    }
-    let first_row = if csv.lenient { csv.read_first_row()? } else { Vec::new() };
+    let first_row = csv.read_first_row()?;
     let header = Header {
         columns: csv.names.columns(&first_row),
         notes: Vec::from_iter(text.note.clone()),
@@ -85,12 +73,9 @@ fn read_header(text: &Arc<TextFile>, delimiters: &[u8], options: &OpenOptions) -
 impl Csv {
     /// A reader that has no column names until [`Self::find_header`] is called.
     fn new(text: Arc<TextFile>, split: Split, options: &OpenOptions) -> Self {
-        let lenient = options.rules().dialects;
         Self {
             text,
-            dialect: Dialect { delimiter: split.delimiter, max: options.max_row_bytes(), stray_quotes: lenient },
-            lenient,
-            trims_cells: options.rules().rows,
+            dialect: Dialect { delimiter: split.delimiter, max: options.max_row_bytes() },
             start: Position { offset: split.offset as u64, line: 1 },
             names: Names::default(),
         }
@@ -106,18 +91,13 @@ impl Csv {
     }
 
     fn is_blank(&self, cells: &[Cell]) -> bool {
-        if self.lenient {
-            grid::count_filled(cells) == 0 || cells == [Cell::Text(END_OF_FILE_MARK.into())]
-        } else {
-            cells == [Cell::Null]
-        }
+        grid::count_filled(cells) == 0 || cells == [Cell::Text(END_OF_FILE_MARK.into())]
     }
 
     /// Moves `start` to the header and takes the column names from it. Returns how many expected columns it names.
     fn find_header(&mut self, options: &OpenOptions) -> io::Result<usize> {
-        let max_rows = if self.lenient { HEADER_ROWS } else { 1 };
         let mut candidates = Vec::new();
-        for record in self.read_records()?.take(max_rows) {
+        for record in self.read_records()?.take(HEADER_ROWS) {
             let Ok((position, cells)) = record else { break };
             let Ok(cells) = cells else { continue };
             let bytes: usize = cells.iter().map(Cell::size).sum();
@@ -143,19 +123,16 @@ impl Csv {
 
     fn name_cells(&self, mut cells: Vec<Cell>, projection: &Projection) -> Result<Cell, Fault> {
         self.check_width(&cells)?;
-        if self.trims_cells {
-            grid::trim(&mut cells);
-        }
+        grid::trim(&mut cells);
         Ok(self.names.row(cells, projection))
     }
 
-    /// Rejects a row that does not fit the header. Empty cells may follow the last column, and a lenient reader lets
-    /// a row end early if the remaining columns have no names.
+    /// Rejects a row that does not fit the header. Empty cells may follow the last column, and a row
+    /// may end early if the remaining columns have no names.
     fn check_width(&self, cells: &[Cell]) -> Result<(), Fault> {
         let found = cells.len();
         let named = self.names.len();
-        let too_few =
-            if self.lenient { self.names.iter().skip(found).any(|name| !name.is_empty()) } else { found < named };
+        let too_few = self.names.iter().skip(found).any(|name| !name.is_empty());
         let too_many = cells.iter().skip(named).any(|cell| *cell != Cell::Null);
         if !too_few && !too_many {
             return Ok(());
@@ -191,7 +168,7 @@ impl TableReader for Csv {
         for record in self.read_records().map_err(io_error)?.skip(header_rows) {
             let (position, cells) = record.map_err(io_error)?;
             let cells = match cells {
-                Ok(cells) if self.lenient && self.names.is_repeated_by(&cells) => continue,
+                Ok(cells) if self.names.is_repeated_by(&cells) => continue,
                 Ok(cells) => self.name_cells(cells, projection),
                 Err(fault) => Err(fault),
             };

@@ -17,7 +17,6 @@ pub(super) struct Dialect {
     pub delimiter: u8,
     /// Longest row, bytes.
     pub max: u64,
-    pub stray_quotes: bool,
 }
 
 /// Where a record begins.
@@ -86,10 +85,10 @@ impl<'a> Records<'a> {
         let (blank, raw) = raw.split_at(mark + raw.iter().skip(mark).take_while(|b| is_break(b)).count());
         self.advance(blank);
         let start = self.at;
-        let Dialect { delimiter, max, stray_quotes } = self.dialect;
+        let Dialect { delimiter, max } = self.dialect;
         let unclosed = start.offset + raw.len() as u64 == self.length + END.len() as u64;
         let cut_off = || unclosed && delimiter != b'\t' && lines(raw).count() == 1;
-        if stray_quotes && raw.contains(&b'"') && !cut_off() && has_stray_quote(raw, &record, delimiter) {
+        if raw.contains(&b'"') && !cut_off() && has_stray_quote(raw, &record, delimiter) {
             let line = lines(raw).next().unwrap_or(raw);
             self.advance(line);
             *self = Self::new(self.text, self.dialect, self.at)?;

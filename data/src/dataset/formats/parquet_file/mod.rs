@@ -11,7 +11,7 @@ pub use typed::ParquetType;
 use super::features::{self, Features};
 use super::{Header, Opened, Projection, Reread, Row, SAMPLED, Sink, TYPED, TableReader};
 use crate::dataset::available::Available;
-use crate::dataset::{OpenOptions, name};
+use crate::dataset::name;
 use crate::error::DataError;
 use group::{Group, GroupReader};
 use parquet::basic::{Compression, Repetition};
@@ -67,20 +67,18 @@ struct Parquet {
     path: PathBuf,
     reader: SerializedFileReader<Measured>,
     features: Features,
-    keeps_all_types: bool,
     largest_page: Arc<AtomicU64>,
 }
 
-pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
+pub(super) fn open(path: &Path) -> Opened {
     let largest_page = Arc::new(AtomicU64::new(0));
     let file = Measured(File::open(path).map_err(|e| DataError::io(path, e))?, largest_page.clone());
     let reader = guarded(path, || SerializedFileReader::new(file).map_err(|e| broken(path, e)))?;
     let metadata = reader.metadata().file_metadata();
     let columns = guarded(path, || Ok(metadata.schema().get_fields().iter().map(|f| available(f)).collect()))?;
     let entry = metadata.key_value_metadata().into_iter().flatten().find(|entry| entry.key == features::KEY);
-    let features = Features::parse(entry.and_then(|entry| entry.value.as_deref()).filter(|_| options.rules().labels));
-    let table =
-        Parquet { path: path.to_path_buf(), reader, features, keeps_all_types: options.keeps_all_types, largest_page };
+    let features = Features::parse(entry.and_then(|entry| entry.value.as_deref()));
+    let table = Parquet { path: path.to_path_buf(), reader, features, largest_page };
     Ok((Box::new(table), Header { columns, ..Header::default() }))
 }
 
@@ -110,9 +108,7 @@ impl Parquet {
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let columns = projection.iter().filter_map(|&(name, role)| match role {
             SAMPLED => Column::find(path, schema, name, "image").ok().map(Ok),
-            TYPED if self.keeps_all_types => {
-                Some(Column::find(path, schema, name, role).map(|column| column.keep_all_types(schema)))
-            }
+            TYPED => Some(Column::find(path, schema, name, role).map(|column| column.keep_all_types(schema))),
             _ => Some(Column::find(path, schema, name, role)),
         });
         let columns: Arc<[Column]> = columns.collect::<Result<_, _>>()?;

@@ -17,7 +17,7 @@ fn confirm(page: &Page, form: &Value, rows: &[&str]) -> Value {
 }
 
 #[test]
-fn an_infinite_amount_is_reported_and_older_rules_keep_it_blank() {
+fn an_infinite_amount_is_reported() {
     let project = project();
     for (value, word) in [("\"Desk lamp\"", "Infinity"), ("163.4", "-Infinity")] {
         fs::write(project.at("x.jsonl"), project.read("a.jsonl").replace(value, word)).unwrap();
@@ -25,8 +25,6 @@ fn an_infinite_amount_is_reported_and_older_rules_keep_it_blank() {
         assert!(line["error"].as_str().is_some_and(|error| error.contains("Infinity")), "{line}");
         assert_eq!(line["items_confidence"], 0.0);
     }
-    let (line, _) = run_to_line(&project, &format!("{LABEL} --voter x.jsonl --set data.rules=5"));
-    assert_eq!(line["error"], Value::Null);
 }
 
 #[test]

@@ -148,16 +148,6 @@ fn another_renderer_and_another_name_lose_no_reply_and_no_correction() {
 }
 
 #[test]
-fn a_run_under_older_rules_keeps_its_rows() {
-    let office = Office::with_two_documents();
-    office.add("photo.png", fs::read(office.project.at("0.png")).unwrap());
-    let said = office.label("docs --set data.rules=4 --to old.jsonl");
-    assert!(said.contains("left out: 2 documents"), "{said}");
-    office.project.output_of("export old.jsonl --to export.jsonl");
-    assert_eq!(office.read("export.jsonl"), json!({"photo.png": "2"}));
-}
-
-#[test]
 fn documents_of_any_length_are_one_pool() {
     let office = Office::with_two_documents();
     fs::write(office.project.at("ocr.csv"), "image,greys\na.pdf,123\nb.pdf,5\n").unwrap();

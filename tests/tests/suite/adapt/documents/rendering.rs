@@ -99,8 +99,6 @@ fn a_missing_font_is_taken_from_the_installed_ones() {
     assert_eq!(office.take_received().len(), 1);
 
     install_font(&office, &read_fixture("blocks.ttf"));
-    office.label("docs --set data.rules=7 --to old.jsonl");
-    assert!(office.take_received().is_empty(), "stored runs keep their rows");
     office.label("docs --to after.jsonl");
     let mut inks = Vec::from_iter(office.take_received().iter().map(find_ink));
     inks.sort();

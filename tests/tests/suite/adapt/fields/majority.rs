@@ -74,9 +74,6 @@ fn two_voters_that_see_nothing_beat_one_that_invents_and_a_table_says_so() {
     assert!(!said.contains("warning"), "{said}");
     assert_eq!(find_line(&said, "tip"), ["tip", "90", "%", "20", "agreement", "0.33", "0.33", "0.33"]);
     assert_eq!(find_line(&said, "marks")[..4], ["marks", "95", "%", "20"]);
-
-    project.output_of(&format!("{LABEL} {THREE} --set pool.rules=3 --to old.jsonl"));
-    assert_eq!(count_wrong(&project, "old.jsonl", "tip", |_| Value::Null), 20, "stored runs keep their rules");
 }
 
 #[test]

@@ -15,8 +15,6 @@ fn the_commonest_spelling_beats_that_of_the_most_trusted_voter() {
     let line = format!("{LABEL} --voter a.csv --voter b.csv --voter c.csv --voter-weight a.csv=0.6");
     project.output_of(&format!("{line} --to new.jsonl"));
     assert_eq!(column(&project, "new.jsonl", "shop"), json!(vec!["Acme Ltd"; 3]));
-    project.output_of(&format!("{line} --set pool.rules=4 --to old.jsonl"));
-    assert_eq!(column(&project, "old.jsonl", "shop"), json!(["ACMELTD", "Acme Ltd", "ACMELTD"]));
 }
 
 #[test]

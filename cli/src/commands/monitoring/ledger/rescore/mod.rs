@@ -12,6 +12,7 @@ use quorum_core::RunConfig;
 use quorum_core::reward::RewardSource;
 use quorum_core::text::count;
 use quorum_store::rundir::CONFIG;
+use quorum_store::upgrade::LOADER;
 use rewards::Rescorer;
 use serde_json::json;
 use std::ops::Range;
@@ -66,7 +67,7 @@ pub(super) fn load_rule(run_dir: &Path, set: &[String], options: &RescoreOptions
     if let Some(path) = &options.labels {
         set.push(format_setting("data.train_labels", &path.to_string_lossy()));
     }
-    let rule = quorum_core::config::load_resolved(&run_dir.join(CONFIG), &set)?;
+    let rule = LOADER.load_resolved(&run_dir.join(CONFIG), &set)?;
     ensure!(
         !matches!(rule.rollout.reward, RewardSource::Command | RewardSource::Function),
         "a reward function or rollout.reward_command is not run again: `show` and `export` give its recorded rewards, \
@@ -80,7 +81,6 @@ fn has_same_extraction(a: &RunConfig, b: &RunConfig) -> bool {
     a.vote.extract == b.vote.extract
         && a.vote.extract_command == b.vote.extract_command
         && a.vote.notation == b.vote.notation
-        && a.vote.rules == b.vote.rules
         && a.vote.open_thought == b.vote.open_thought
         && a.rollout.truncated == b.rollout.truncated
 }
@@ -98,13 +98,13 @@ fn check_rescorable(own: &RunConfig, requested: &RunConfig, extracts_again: bool
     refuse_schema(own)?;
     ensure!(
         !(extracts_again && own.teacher.votes()),
-        "of the teacher's answers only the votes are kept: vote.rules, vote.extract, vote.notation and \
+        "of the teacher's answers only the votes are kept: vote.extract, vote.notation and \
          rollout.truncated cannot be changed for this run"
     );
     let uses_program = own.vote.by_program() || requested.vote.by_program();
     ensure!(
         !(extracts_again && uses_program),
-        "rescore does not run vote.extract_command: vote.extract…, vote.rules, vote.notation and rollout.truncated \
+        "rescore does not run vote.extract_command: vote.extract…, vote.notation and rollout.truncated \
          cannot be changed"
     );
     ensure!(

@@ -117,7 +117,7 @@ impl Rescorer<'_> {
     fn vote_again(&self, entry: &GroupEntry, grader: &Grader) -> VoteRecord {
         let rule = &self.rule.vote;
         // Without the data, only the recorded clusters know a question's choices.
-        let lacks_choices = rule.behaviours().resolves_choices && self.run.inputs.training_record(entry.row).is_none();
+        let lacks_choices = self.run.inputs.training_record(entry.row).is_none();
         let lacks_orders = lacks_choices && self.run.inputs.config.view.rotate_options;
         let is_readable = (self.extracts_again && !lacks_orders) || !lacks_choices;
         match &entry.responses {

@@ -1,0 +1,146 @@
+//! Loads configurations that any release has stored, or that a user wrote for one.
+
+use super::younger::list_legacy_values;
+use quorum_core::config::{self, ConfigError, Loader, RunConfig, SourceKind};
+use std::collections::BTreeSet;
+use toml::{Table, Value};
+
+/// Loads every configuration that comes from a user or from a run directory.
+pub const LOADER: Loader = Loader { rewrite };
+
+/// A key that no longer exists.
+struct Retired {
+    section: &'static str,
+    name: &'static str,
+    /// The value that asks for what Quorum always does now.
+    harmless: f64,
+    upgrade_step: &'static str,
+}
+
+const ONE_VERSION: &str = "Quorum has only its newest rules now, also for stored runs. Remove the setting, or install \
+                           Quorum 0.4.0 to repeat an experiment under older rules";
+
+const RETIRED: [Retired; 4] = [
+    Retired { section: "data", name: "rules", harmless: 8.0, upgrade_step: ONE_VERSION },
+    Retired { section: "vote", name: "rules", harmless: 2.0, upgrade_step: ONE_VERSION },
+    Retired { section: "pool", name: "rules", harmless: 6.0, upgrade_step: ONE_VERSION },
+    Retired {
+        section: "rollout",
+        name: "anchor_share",
+        harmless: 0.0,
+        upgrade_step: "Remove the setting: sentinel.drift is on by default, and finds drift with fewer responses",
+    },
+];
+
+fn rewrite(settings: &mut Table, kind: SourceKind) -> Result<(), ConfigError> {
+    let is_stored = kind == SourceKind::Resolved || has_every_first_key(settings);
+    let mut refusals = Vec::new();
+    for Retired { section, name, harmless, upgrade_step } in RETIRED {
+        let Some(value) = settings.get_mut(section).and_then(|keys| keys.as_table_mut()?.remove(name)) else {
+            continue;
+        };
+        if !is_stored && read_number(&value) != Some(harmless) {
+            refusals.push(format!("{section}.{name} = {value} is no longer supported. {upgrade_step}"));
+        }
+    }
+    if kind == SourceKind::Resolved {
+        add_younger_keys(settings);
+    }
+    if refusals.is_empty() { Ok(()) } else { Err(ConfigError::Invalid(refusals)) }
+}
+
+fn read_number(value: &Value) -> Option<f64> {
+    value.as_float().or_else(|| Some(value.as_integer()? as f64))
+}
+
+/// Whether the settings have every key of the first release, as only a file that Quorum wrote does.
+fn has_every_first_key(settings: &Table) -> bool {
+    let mut keys = Vec::new();
+    config::flatten(&config::to_table(&RunConfig::default()).unwrap_or_default(), "", &mut keys);
+    let younger = BTreeSet::from_iter(list_legacy_values().map(|(key, _)| key));
+    keys.iter().all(|key| younger.contains(key.as_str()) || config::at(settings, key).is_some())
+}
+
+fn add_younger_keys(settings: &mut Table) {
+    for (key, value) in list_legacy_values() {
+        insert_if_missing(settings, key, value);
+    }
+}
+
+fn insert_if_missing(table: &mut Table, key: &str, value: Value) {
+    let Some((section, rest)) = key.split_once('.') else {
+        table.entry(key).or_insert(value);
+        return;
+    };
+    if let Value::Table(inner) = table.entry(section).or_insert_with(|| Table::new().into()) {
+        insert_if_missing(inner, rest, value);
+    }
+}
+
+/// The settings that let the command which began a run resume it, although the defaults of some keys have changed.
+/// `given` are the keys that the command sets itself.
+pub fn list_kept_settings(began_with: &RunConfig, given: &BTreeSet<String>) -> Vec<String> {
+    let mut kept = Vec::new();
+    if !given.contains("sentinel.on_trip") {
+        kept.push(format!("sentinel.on_trip={}", serde_json::json!(began_with.sentinel.on_trip)));
+    }
+    // These are what the recipes that voters have implied differ in.
+    if began_with.teacher.has_voters() && !given.contains("recipe") {
+        if !given.contains("replay.share") {
+            kept.push(format!("replay.share={}", began_with.replay.share));
+        }
+        if !given.contains("run.epochs") && !given.contains("run.steps") {
+            kept.push(format!("run.steps={}", began_with.run.steps));
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::younger::YOUNGER;
+    use super::*;
+
+    fn load(setting: &str) -> Result<RunConfig, String> {
+        LOADER.load(None, &[setting.to_owned()]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn every_younger_key_exists_and_has_a_value_of_its_type() {
+        let defaults = config::to_table(&RunConfig::default()).unwrap();
+        assert_eq!(list_legacy_values().count(), YOUNGER.concat().len());
+        for (key, value) in list_legacy_values() {
+            assert!(config::at(&defaults, key).is_some_and(|default| default.same_type(&value)), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_stored_run_gets_the_legacy_value_of_a_key_that_it_lacks() {
+        let today = load("run.seed=5").unwrap();
+        let text = config::to_toml(&today).unwrap();
+        assert_eq!(LOADER.parse_resolved(&text, "today").unwrap(), today);
+        let older = LOADER.parse_resolved(&text.replace("\ndrift = true\n", "\n"), "older").unwrap();
+        assert_eq!([today.sentinel.drift, older.sentinel.drift], [true, false]);
+    }
+
+    #[test]
+    fn a_retired_key_is_refused_unless_it_asks_for_what_is_done_anyway() {
+        for setting in ["data.rules=8", "vote.rules=2", "pool.rules=6", "rollout.anchor_share=0"] {
+            assert_eq!(load(setting), load("preset=digits"), "{setting}");
+        }
+        for setting in ["data.rules=7", "vote.rules=1", "pool.rules=2", "rollout.anchor_share=0.5"] {
+            assert!(load(setting).unwrap_err().contains("Remove the setting"), "{setting}");
+        }
+    }
+
+    #[test]
+    fn only_a_file_that_quorum_wrote_may_name_older_rules() {
+        let today = load("run.seed=5").unwrap();
+        let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+        let stored = config::to_toml(&today).unwrap().replace("[data]\n", "[data]\nrules = 2\n");
+        std::fs::write(&file, stored).unwrap();
+        assert_eq!(LOADER.load(Some(file.path()), &[]).unwrap(), today);
+        std::fs::write(&file, "preset = 'digits'\n[data]\nrules = 2\n").unwrap();
+        assert!(LOADER.load(Some(file.path()), &[]).unwrap_err().to_string().contains("data.rules = 2"));
+    }
+}

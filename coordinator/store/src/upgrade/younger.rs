@@ -1,0 +1,120 @@
+//! Keys added after the first release.
+//!
+//! A new key needs an entry here with its legacy value: the one that gives the earlier behaviour, which need not be its
+//! default. A stored run that lacks the key gets that value, and stored results keep their digests.
+
+use toml::Value;
+
+/// A dotted key and its legacy value, in TOML.
+pub(super) type Younger = (&'static str, &'static str);
+
+/// Groups of keys that were added together. A group is omitted from the digest if all its keys have their legacy
+/// values.
+pub(super) const YOUNGER: &[&[Younger]] = &[
+    &[("run.mirror", "''")],
+    &[("run.extended_from", "[]")],
+    &[("cluster.tls_client_ca", "''"), ("cluster.tls_member_cert", "''"), ("cluster.tls_member_key", "''")],
+    &[("checkpoint.texts_mb", "256")],
+    &[("checkpoint.keep_every", "0"), ("checkpoint.keep_best", "false")],
+    &[("data.min_pixels", "0")],
+    &[("data.max_pixels", "0")],
+    &[("learner.ranks", "1"), ("learner.reduction", "'fast'")],
+    &[("learner.max_mismatch_nats", "1.0")],
+    &[("learner.share_prefixes", "false")],
+    &[
+        ("cluster.relay_fanout", "4"),
+        ("cluster.relay_seconds", "5.0"),
+        ("cluster.weight_delta", "false"),
+        ("cluster.broadcast_seconds", "20.0"),
+    ],
+    &[("cluster.tls_revoked", "''"), ("cluster.calls_per_second", "5000")],
+    &[("cluster.stall_seconds", "600.0"), ("cluster.preempt_seconds", "90.0")],
+    &[("cluster.check_memory", "true")],
+    &[("rollout.repeats", "true")],
+    &[("rollout.truncated", "'as_voted'")],
+    &[("rollout.refill", "0")],
+    &[("rollout.max_lag", "0")],
+    &[("rollout.partial", "false")],
+    &[("rollout.blind_share", "0.0")],
+    &[("rollout.reward_command", "''"), ("rollout.reward_seconds", "30.0")],
+    &[("vote.min_answered", "0.0")],
+    &[("vote.gate_all", "false")],
+    &[("vote.soft_power", "1.0")],
+    &[("vote.margin_share", "0.375"), ("vote.margin_lead", "0.125")],
+    &[("vote.extract_command", "''")],
+    &[("vote.open_thought", "false")],
+    &[("vote.extract.whole", "false")],
+    &[
+        ("judge.prompt", "''"),
+        ("judge.samples", "3"),
+        ("judge.points", "5"),
+        ("judge.temperature", "0.7"),
+        ("judge.max_new_tokens", "512"),
+    ],
+    &[("objective.kl_estimator", "'k3'")],
+    &[("objective.ratio", "'token'")],
+    &[("objective.baseline", "'mean'")],
+    &[("objective.clip", "'ratio'")],
+    &[("objective.teacher_rate", "0.0")],
+    &[("objective.entropy_bonus", "0.0")],
+    &[("objective.correction", "'none'"), ("objective.correction_cap", "2.0"), ("objective.correction_floor", "0.0")],
+    &[("objective.label_smoothing", "0.0"), ("objective.sft_weight", "0.0")],
+    &[("objective.negative_below", "0.0")],
+    &[("objective.blind_weight", "1.0")],
+    &[("view.ramp_steps", "0")],
+    &[("data.paraphrases", "[]")],
+    &[("rollout.overlong_buffer", "0")],
+    &[("eval.max_new_tokens", "0")],
+    &[("train.micro_batch_tokens", "0")],
+    &[("run.epochs", "0.0")],
+    &[
+        ("teacher.samples", "0"),
+        ("teacher.every", "0"),
+        ("teacher.temperature", "0.7"),
+        ("teacher.views", "1"),
+        ("teacher.view_strength", "1.0"),
+    ],
+    &[("teacher.run", "''")],
+    &[("teacher.rate", "1.0"), ("teacher.final_rate", "0.0")],
+    &[("sentinel.on_trip", "'note'"), ("sentinel.patience", "5")],
+    &[("data.answer_lists", "false")],
+    &[("data.tiles", "true")],
+    &[("cache.dir", "''"), ("cache.max_mb", "4096")],
+    &[("data.choices", "[]")],
+    &[("teacher.scores", "false")],
+    &[("eval.scores", "false")],
+    &[("pool.prior", "0.0"), ("pool.neighbours", "0"), ("pool.keep", "1.0")],
+    &[("learner.backend", "'native'")],
+    &[("cluster.colocate", "false")],
+    &[("train.lora.projector_rank", "0"), ("train.lora.projector_alpha", "256.0")],
+    &[
+        ("teacher.voters", "[]"),
+        ("teacher.weights", "[]"),
+        ("teacher.caption", "'a photo of a {}.'"),
+        ("teacher.requests", "4"),
+    ],
+    &[("data.choice_ids", "[]")],
+    &[("teacher.known_labels", "[]")],
+    &[("model.int8", "false")],
+    &[("teacher.timeout_seconds", "600.0"), ("teacher.extra_body", "''")],
+    &[("data.schema", "''")],
+    &[("data.max_tiles", "0")],
+    &[("teacher.max_new_tokens", "0")],
+    &[("replay.share", "0.0"), ("replay.sources", "['own', 'bundled']")],
+    &[("forgetting.check", "true"), ("forgetting.questions", "''")],
+    &[("data.locale", "''")],
+    &[("data.pages", "''"), ("data.split_pages", "false"), ("data.max_pages", "100")],
+    &[("view.crop", "true"), ("view.fixed", "false")],
+    &[("cluster.hosts", "[]")],
+    &[("run.report_to", "[]"), ("run.project", "''"), ("run.name", "''")],
+    &[("rollout.reward_functions", "[]"), ("rollout.reward_kwargs", "''"), ("rollout.ground_truth", "'label'")],
+    &[("optim.warmup_ratio", "0.0")],
+    &[("view.rotate_options", "false")],
+    &[("sentinel.drift", "false")],
+    &[("data.render_on_demand", "false")],
+];
+
+/// Every younger key with its legacy value.
+pub(super) fn list_legacy_values() -> impl Iterator<Item = (&'static str, Value)> {
+    YOUNGER.iter().copied().flatten().filter_map(|(key, text)| Some((*key, text.parse().ok()?)))
+}
