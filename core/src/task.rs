@@ -214,16 +214,6 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_imitates_answers_anchors_as_its_teacher() {
-        let settings = |preset: &str, kind: TaskKind| {
-            let config = crate::config::load(None, &[format!("preset={preset}")]).unwrap();
-            (kind.samples(&config), kind.sampling(&config), kind.augmentation(&config, 9))
-        };
-        assert_eq!(settings("digits", TaskKind::AnchorVote), settings("digits", TaskKind::Teach));
-        assert_eq!(settings("digits-taught", TaskKind::AnchorVote), settings("digits-taught", TaskKind::Train));
-    }
-
-    #[test]
     fn views_grow_over_their_ramp() {
         let mut config = RunConfig::default();
         config.view.rotate = 12.0;

@@ -1,5 +1,8 @@
 //! Text formatting for messages: plurals, line wrapping, error chains and durations. Pure.
 
+/// Part of the message of every run that fails because a repeated step gave other weights.
+pub const REWIND_ADVICE: &str = "`quorum rewind RUN_DIR` takes back the steps behind the checkpoint";
+
 /// `1 step`, `2 steps`, `0 batches`.
 pub fn count(n: u64, noun: &str) -> String {
     format!("{n} {}", plural(n, noun))

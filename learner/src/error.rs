@@ -1,5 +1,6 @@
 //! The learner's errors.
 
+use quorum_core::text::REWIND_ADVICE;
 use crate::collective::CollectiveError;
 use quorum_cluster::member::ClientError;
 use quorum_core::text::count;
@@ -27,7 +28,7 @@ pub enum LearnerError {
     Wire(#[from] WireError),
     #[error(
         "step {} ended with weights {found} but the ledger says {expected}; is this the same machine type, build and \
-         model? If it is not to be had, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint",
+         model? If it is not to be had, {REWIND_ADVICE}",
         .step + 1
     )]
     Replay { step: u64, expected: String, found: String },

@@ -58,7 +58,7 @@ fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
             let mut original = File::open(entry.path())?;
             let mut copy = File::create(to.join(entry.file_name()))?;
             io::copy(&mut original, &mut copy)?;
-            // An older run tells by its ledger's time whether its images and models have changed.
+            // A run may tell by its ledger's time whether its images and models have changed.
             copy.set_modified(original.metadata()?.modified()?)?;
             copy.sync_all()?;
         }

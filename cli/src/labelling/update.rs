@@ -66,7 +66,7 @@ pub(crate) fn load_revisions(dir: &Path, inputs: &RunInputs) -> anyhow::Result<R
     if !dir.join(LEDGER).is_file() {
         return Ok(Revisions::default());
     }
-    let earlier_run = StoredRun::open(dir, inputs.train())?;
+    let earlier_run = StoredRun::open(dir, inputs)?;
     Ok(Revisions::load(&earlier_run)?)
 }
 

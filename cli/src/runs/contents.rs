@@ -1,8 +1,8 @@
-//! Loads a stored run together with its data, for `view`, `report` and `ledger`.
+//! Loads a stored run together with its rows, for `view`, `report` and `ledger`.
 
 use quorum_coordinator::web::Source;
-use quorum_preflight::prepare::looked_at;
 use quorum_store::ledger::{History, Recovery, recover, supervised_per_step};
+use quorum_store::opening::{ViewedRun, open_for_viewing};
 use quorum_store::rundir::LEDGER;
 use quorum_votes::evaluate::metrics_by_version;
 use quorum_votes::inputs::RunInputs;
@@ -19,7 +19,7 @@ pub(crate) struct RunContents {
     pub note: Option<String>,
 }
 
-/// Loads a run directory and its training data, printing a note if the data is missing.
+/// Loads a run directory and its rows, printing a note if the data is missing.
 /// `data` and `labels` override the run's `data.train` and `data.train_labels`.
 pub(crate) fn load_run(run_dir: &Path, data: Option<&Path>, labels: Option<&Path>) -> anyhow::Result<RunContents> {
     let (history, mut config) = super::stored::read_run(run_dir)?;
@@ -31,17 +31,11 @@ pub(crate) fn load_run(run_dir: &Path, data: Option<&Path>, labels: Option<&Path
     }
 
     let mut recovery = recover(&history, supervised_per_step(&config))?;
-    let (mut inputs, data_error) = looked_at(config, super::stored::data_digest(&history))?;
+    let ViewedRun { mut inputs, note } = open_for_viewing(run_dir, &history, config, labels.is_some())?;
     quorum_store::rundir::reviewed::restore(run_dir, &history, &mut inputs)?;
     inputs.teacher.remember(std::mem::take(&mut recovery.taught));
     inputs.drift.lock_log().clone_from(&recovery.drift);
 
-    let note = data_error.map(|error| {
-        format!(
-            "questions and images are not shown, because the run's data was not found ({error}); give its new path \
-             with --data PATH"
-        )
-    });
     if let Some(note) = &note {
         quorum_cluster::logging::notify(&format!("note: {note}"));
     }

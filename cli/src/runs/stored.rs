@@ -36,13 +36,3 @@ pub(crate) fn reopen_labels(dir: &Path, data: Option<&Path>) -> anyhow::Result<R
     }
     Ok(Reopened::open(dir, history, config)?)
 }
-
-/// The digest of the run's training data. It is comparable only if the run skipped no rows, because those are not known
-/// here.
-pub(crate) fn data_digest(history: &History) -> Option<&str> {
-    let skipped_rows = history.meta.get("set_aside")?;
-    if skipped_rows != "0" {
-        return None;
-    }
-    history.meta.get("data_shown").map(String::as_str)
-}

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// The labels of a run, as its review has corrected them.
 pub(super) fn read_run(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Ballots> {
-    let run = StoredRun::open(dir, inputs.train())?;
+    let run = StoredRun::open(dir, inputs)?;
     let run_name = shell::path(dir);
     let remedy = if run.history.steps.is_empty() {
         "give its own voters instead".to_owned()
@@ -31,9 +31,7 @@ pub(super) fn read_run(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Ballots
     let shared = run.shared_rows(inputs.train());
     ensure!(!shared.is_empty(), "that run had other questions or images; {remedy}");
     if !run.is_exact {
-        notify(&format!(
-            "warning: the data has changed, and the older run {run_name} knows its images only by their names"
-        ));
+        notify(&format!("{} ({run_name})", quorum_store::upgrade::KNOWN_BY_NAME));
     }
 
     let labels = read_review(&run, inputs)?;
@@ -135,13 +133,10 @@ impl EarlierRun {
     }
 
     fn open(dir: &Path, inputs: &RunInputs) -> anyhow::Result<Self> {
-        let run = StoredRun::open(dir, inputs.train())?;
+        let run = StoredRun::open(dir, inputs)?;
         ensure!(run.config.teacher.has_voters(), "it had no voters; to let its pseudo-labels vote, give it as --voter");
         let shared = run.shared_rows(inputs.train());
-        ensure!(
-            run.is_exact || shared.is_empty(),
-            "the data has changed, and that older run did not record its images"
-        );
+        ensure!(run.is_exact || shared.is_empty(), "the data has changed, and that run did not record its images");
         Ok(Self { run, shared })
     }
 

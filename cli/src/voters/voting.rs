@@ -2,6 +2,7 @@
 
 use super::ballots::{find_ballot, summarize_ballots};
 use super::endpoint::Endpoint;
+use super::endpoint::find_paid_ballots;
 use super::file;
 use super::local::{LocalVoter, VoterTurn};
 use super::pages::render_pages;
@@ -129,7 +130,10 @@ impl OpenVoter {
             VoterKind::Local(model) => return model.vote(turn, records),
             VoterKind::File => file::read_ballots(&self.source, turn.inputs)?,
             VoterKind::Run => recorded::read_run(Path::new(&self.source), turn.inputs)?,
-            VoterKind::Endpoint(endpoint) => endpoint.collect_ballots(turn.inputs, records, &turn.setup.work)?,
+            VoterKind::Endpoint(endpoint) => {
+                let paid = find_paid_ballots(&self.source, turn, records)?;
+                endpoint.collect_ballots(turn.inputs, records, &turn.setup.work, paid)?
+            }
         };
         Ok((ballots, VoterKey::default()))
     }
@@ -197,14 +201,15 @@ impl Voters {
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to \
              propose them"
         );
-        let has_local_voter = self.voters.iter().any(|voter| matches!(voter.kind, VoterKind::Local(_)));
-        let earlier_runs = if has_local_voter { EarlierRun::open_all(inputs, !setup.trains)? } else { Vec::new() };
+        let has_model = self.voters.iter().any(OpenVoter::is_model);
+        let earlier_runs = if has_model { EarlierRun::open_all(inputs, !setup.trains)? } else { Vec::new() };
 
         let mut order: Vec<usize> = (0..self.voters.len()).collect();
         order.sort_by_key(|&index| self.voters[index].kind.polling_rank());
 
         let mut ballots_by_voter = vec![Ballots::new(); self.voters.len()];
         // A local model may choose among the others' answers, and without a schema these show typos in known labels.
+        let has_local_voter = self.voters.iter().any(|voter| matches!(voter.kind, VoterKind::Local(_)));
         let keeps_ballots = has_local_voter || inputs.schema().is_none();
         let make_list = |_| SpilledList::new(&setup.parent_dir, records.len());
         let mut spilled = self.voters.iter().map(make_list).collect::<io::Result<Vec<_>>>()?;

@@ -220,7 +220,7 @@ fn a_report_needs_neither_the_data_nor_a_writable_directory() {
     let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
     assert!(out.status.success(), "{stderr}");
     assert!(stderr.contains("gone.parquet") && stderr.contains("--data"), "{stderr}");
-    assert!(std::fs::read_to_string(&to).unwrap().contains("questions and images are not shown"));
+    assert!(std::fs::read_to_string(&to).unwrap().contains("images are not shown"));
     // A different data set is not shown next to the run's votes.
     let out = report(&["--data", repository().join("assets/data/test.parquet").to_str().unwrap()]);
     let stderr = String::from_utf8_lossy(&out.stderr).into_owned();

@@ -1,6 +1,7 @@
 //! Rules for what the learner may publish and commit, and in which order.
 //! A version in the ledger must keep its digest (INV-8, INV-10).
 
+use quorum_core::text::REWIND_ADVICE;
 use super::Seconds;
 use super::phase::Phase;
 use super::run::RunState;
@@ -149,6 +150,6 @@ fn describe_divergence(version: u64, known: &str, digest: &str) -> String {
     }
     format!(
         "the replay of step {version} gave weights {digest}, but the ledger says {known}: results are bit-identical \
-         on one kind of CPU only. Elsewhere, `quorum rewind RUN_DIR` takes back the steps behind the checkpoint"
+         on one kind of CPU only. Elsewhere, {REWIND_ADVICE}"
     )
 }

@@ -72,7 +72,7 @@ impl Actor {
                 ),
                 Err(unreadable) => ("", unreadable.to_string()),
             };
-            // Older ledgers stored these texts unsanitised.
+            // A ledger may come from anyone.
             let plain = |text: &str| printable(text, REASON);
             Some((*prompt_index, Unusable { worker: plain(worker), reason: plain(&reason) }))
         };

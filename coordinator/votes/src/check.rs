@@ -63,7 +63,7 @@ pub enum Wrong {
          version {newest}"
     )]
     Spans { sample: u32, version: u64, newest: u64 },
-    #[error("the lease asks for the log-probs of {0} candidates; a worker of an older release cannot score them")]
+    #[error("the lease asks for the log-probs of {0} candidates")]
     Scores(usize),
     #[error(transparent)]
     Token(#[from] Impossible),

@@ -12,7 +12,7 @@ use crate::vocabulary::Vocabulary;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
 use quorum_core::task::TaskKind;
-use quorum_data::dataset::SourceRow;
+use quorum_data::dataset::{AcceptedRows, SourceRow};
 use quorum_data::schema::Schema;
 use quorum_data::{DataError, Dataset, ImageBytes, Limits, Record, SkippedRow};
 use quorum_model::{FrozenSource, Processor};
@@ -48,6 +48,21 @@ pub struct Frozen {
     pub stamp: Option<String>,
 }
 
+/// The rows that a run has stored of each split.
+#[derive(Default)]
+pub struct AcceptedInputs {
+    pub train: Option<AcceptedRows>,
+    pub test: Option<AcceptedRows>,
+}
+
+impl AcceptedInputs {
+    /// Searches all test rows, but only those training rows that have been shown, because there may be very many.
+    fn find_image(&self, hash: &str) -> Option<&ImageBytes> {
+        let shown = self.train.as_ref().and_then(|rows| rows.find_seen_image(hash));
+        shown.or_else(|| self.test.as_ref()?.search_image(hash))
+    }
+}
+
 /// The configuration, data and model files that workers and the learner request.
 pub struct RunInputs {
     pub config: RunConfig,
@@ -64,6 +79,8 @@ pub struct RunInputs {
     pub has_derived_pixels: bool,
     train: Dataset,
     test: Option<Dataset>,
+    /// The rows of a run that is only looked at. `train` is then empty.
+    pub accepted: AcceptedInputs,
     schema: Option<Schema>,
     model: Model,
     model_files: Vec<v1::SideFile>,
@@ -134,6 +151,7 @@ impl RunInputs {
             model,
             model_files,
             blobs,
+            accepted: AcceptedInputs::default(),
             sample_only: None,
             within: None,
             is_other_model: false,
@@ -154,7 +172,7 @@ impl RunInputs {
 
     /// Whether the data or the model has a file with this hash.
     pub fn has_blob(&self, hash: &str) -> bool {
-        self.blobs.contains_key(hash)
+        self.blobs.contains_key(hash) || self.accepted.find_image(hash).is_some()
     }
 
     /// Whether reading this blob needs the disk.
@@ -172,7 +190,9 @@ impl RunInputs {
     /// # Errors
     /// The image's file has changed or vanished.
     pub fn read_blob(&self, hash: &str) -> Result<Option<Arc<[u8]>>, DataError> {
-        let blob = match self.blobs.get(hash) {
+        let search_accepted =
+            || self.accepted.find_image(hash).or_else(|| self.accepted.train.as_ref()?.search_image(hash));
+        let blob = match self.blobs.get(hash).or_else(search_accepted) {
             Some(blob) => Some(blob.clone()),
             None => self.later_blobs.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned(),
         };
@@ -243,7 +263,7 @@ impl RunInputs {
 
     /// Usable training prompts.
     pub fn train_len(&self) -> usize {
-        self.train.input_rows().len()
+        self.accepted.train.as_ref().map_or(self.train.input_rows().len(), AcceptedRows::count_rows)
     }
 
     /// Digest of the training data that the model sees: [`Dataset::shown_digest`].
@@ -369,12 +389,12 @@ impl RunInputs {
 
     /// A training question by row number, as the ledger identifies it.
     pub fn training_record(&self, row: u64) -> Option<&Record> {
-        self.train.by_row(row)
+        self.train.by_row(row).or_else(|| self.accepted.train.as_ref()?.find_cell(row))
     }
 
     /// The prompt of a step's group by row number. It differs from [`Self::training_record`] only with a schema.
     pub fn prompt_record(&self, row: u64) -> Option<&Record> {
-        self.train.input_rows().by_row(row)
+        self.train.input_rows().by_row(row).or_else(|| self.accepted.train.as_ref()?.find_row(row))
     }
 
     /// Whether this training row has images but no question text.

@@ -152,6 +152,15 @@ impl TeacherAnswer {
         Some(&leader.example)
     }
 
+    /// The row's label, or the one that it would have if no person had labelled it.
+    pub fn to_model_label(&self) -> FinalLabel {
+        let mut voted = self.clone();
+        voted.known.take_if(|label| label.by_person);
+        let answer = voted.answer().map(str::to_owned);
+        let confidence = if answer.is_none() && voted.known.is_none() { 0.0 } else { voted.confidence() };
+        FinalLabel { answer, confidence, by_person: false, conflict: None }
+    }
+
     /// Whether a person labelled this row.
     pub fn is_by_person(&self) -> bool {
         self.known.as_ref().is_some_and(|label| label.by_person)

@@ -18,6 +18,19 @@ pub fn join(mut places: Vec<String>) -> String {
     if places.len() > 1 { serde_json::json!(places).to_string() } else { places.pop().unwrap_or_default() }
 }
 
+/// The file or folder of a place, without any `#split`.
+pub fn strip_split(place: &str) -> &Path {
+    match place.rsplit_once('#') {
+        Some((path, _)) if !Path::new(place).exists() => Path::new(path),
+        _ => Path::new(place),
+    }
+}
+
+/// The first place in a key's value that does not exist.
+pub fn find_missing(value: &str) -> Option<String> {
+    split(value).into_iter().find(|place| !place.is_empty() && !strip_split(place).exists())
+}
+
 /// Changes each place in a key's value.
 pub fn edit(value: &mut String, change: impl FnMut(&mut String)) {
     let mut places = split(value);

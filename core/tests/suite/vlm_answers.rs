@@ -135,18 +135,6 @@ fn a_thought_that_the_prompt_opened_must_be_closed() {
 }
 
 #[test]
-fn a_stored_run_keeps_its_verdicts() {
-    let old = from_toml(&fixture("8061c0e/run/config.resolved.toml"), "stored").unwrap().vote;
-    let new = VoteRule::default();
-    for (answers, clusters) in [("2021-03-15|2021-04-14", [1, 2]), ("5 cm|5 km", [1, 2]), ("45K|45000", [2, 1])] {
-        assert_eq!([&old, &new].map(|rule| voted(answers, rule).distinct), clusters, "{answers}");
-    }
-    assert!(!serde_json::to_string(&voted("5 cm", &old)).unwrap().contains("unit"));
-    assert_eq!([&old, &new].map(|rule| rule.answer("<ANSWER>x</ANSWER>").is_some()), [false, true]);
-    assert!(!old.grader().with_choices(Choices::lettered(&list("cat|dog"))).same("dog", "B"));
-}
-
-#[test]
 fn benchmark_metrics_follow_their_definitions() {
     let rounded = |score: f64| (score * 1000.0).round() / 1000.0;
     let ten = list("2|2|2|2|t-shirt|t shirt|t-shirt|don't|dont|1,000");

@@ -12,8 +12,7 @@ const PLACEHOLDER: &str = "Read these fields from the image.";
 impl Dataset {
     /// Reads the images, whatever questions and answers the files have, and asks each of them every field.
     pub(super) fn open_cells(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
-        let source = SchemaSource { text: options.schema.clone(), locale: options.locale.clone() };
-        let schema = Schema::load(&source).map_err(|reason| DataError::Schema { reason })?;
+        let schema = load_schema(options)?;
         let mut plain = OpenOptions { template: PLACEHOLDER.to_owned(), schema: String::new(), ..options.clone() };
         plain.columns.answer = "none".to_owned();
         plain.columns.response = "none".to_owned();
@@ -40,13 +39,11 @@ impl Dataset {
         Ok(Self::from_images(images, schema))
     }
 
-    fn from_images(mut images: Self, schema: Schema) -> Self {
+    pub(super) fn from_images(mut images: Self, schema: Schema) -> Self {
         images.digests.take();
         let records = std::mem::take(&mut images.records);
-        let prompt = schema.prompt();
         let mut cells = images.clone();
-        cells.records.reserve_exact(records.len() * schema.questions.len());
-        cells.records.extend(records.iter().flat_map(|record| split_into_cells(record, &schema, &prompt)));
+        cells.records = split_into_cells(&records, &schema);
         for skipped in &mut cells.skipped {
             skipped.row = schema.first_cell_in(InputRow(skipped.row)).0;
         }
@@ -110,7 +107,19 @@ fn check_memory(schema: &Schema, images: usize, options: &OpenOptions) -> Result
     Err(DataError::Schema { reason })
 }
 
-fn split_into_cells(image: &Record, schema: &Schema, prompt: &str) -> Vec<Record> {
+pub(super) fn load_schema(options: &OpenOptions) -> Result<Schema, DataError> {
+    let source = SchemaSource { text: options.schema.clone(), locale: options.locale.clone() };
+    Schema::load(&source).map_err(|reason| DataError::Schema { reason })
+}
+
+pub(super) fn split_into_cells(images: &[Record], schema: &Schema) -> Vec<Record> {
+    let prompt = schema.prompt();
+    let mut cells = Vec::with_capacity(images.len() * schema.questions.len());
+    cells.extend(images.iter().flat_map(|image| list_cells(image, schema, &prompt)));
+    cells
+}
+
+fn list_cells(image: &Record, schema: &Schema, prompt: &str) -> Vec<Record> {
     let labels = image.answer.as_deref().map(|object| schema.read_labels(object)).unwrap_or_default();
     let cells = schema.questions.iter().map(|question| Record {
         row: question.cell_in(image.input_row()).0,

@@ -194,6 +194,7 @@ impl<'a> Document<'a> {
             fonts: Vec::new(),
         };
         let mut stored = StoredImage {
+            finder: AssertUnwindSafe(None),
             // Ballots and corrections are stored under this, so it must not depend on the pixels.
             hash: blake3::hash(name_page(&self.file.hash(), page.number).as_bytes()),
             size: 0,

@@ -159,9 +159,13 @@ impl<'a> Loader<'a> {
         origin: Option<Origin>,
     ) -> Result<(ImageBytes, Option<Loss>), DecodeError> {
         let limits = &self.options.limits;
-        let (dimensions, loss) = match self.options.check {
-            ImageCheck::Full => decode_noting(&bytes, limits).map(|(image, loss)| (image.dimensions(), loss))?,
+        let decode = || decode_noting(&bytes, limits).map(|(image, loss)| (image.dimensions(), loss));
+        let (dimensions, loss) = match &self.options.check {
             ImageCheck::Header => (dimensions(&bytes, limits)?, None),
+            ImageCheck::Unless(decoded) if decoded.contains(&blake3::hash(&bytes)) => {
+                dimensions(&bytes, limits).map(|size| (size, None)).or_else(|_| decode())?
+            }
+            ImageCheck::Full | ImageCheck::Unless(_) => decode()?,
         };
         // The header alone may be unreadable where the whole decodes. Such an image has no entry to answer for it.
         let origin =
@@ -182,7 +186,8 @@ fn keep_document(bytes: &[u8], name: Option<String>, origin: Option<Origin>) -> 
 fn leave_on_disk(bytes: &[u8], name: Option<String>, (file, row): Origin, dimensions: (u32, u32)) -> ImageBytes {
     let hash = blake3::hash(bytes);
     let size = bytes.len() as u64;
-    let stored = StoredImage { hash, size, dimensions, file, row: AssertUnwindSafe(row), page: None };
+    let row = AssertUnwindSafe(row);
+    let stored = StoredImage { hash, size, dimensions, file, row, page: None, finder: AssertUnwindSafe(None) };
     ImageBytes { bytes: Arc::default(), path: name, stored: Some(Arc::new(stored)) }
 }
 

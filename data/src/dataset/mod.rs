@@ -4,6 +4,7 @@
 //! `source` finds the files, `formats` turns each into rows of cells, `columns` gives the columns their roles, and
 //! `build` makes a record of a row.
 
+mod accepted;
 mod account;
 mod answers;
 mod available;
@@ -57,6 +58,7 @@ mod typed_values;
 mod walk;
 
 pub use crate::skipped::Skipped;
+pub use accepted::{AcceptedRows, AcceptedSplit, AcceptedWriter};
 pub use account::{FileCounts, LeftOut};
 pub use choice_list::{ChoiceList, read_choices};
 pub use class_folders::may_be_unsorted;
@@ -162,11 +164,15 @@ impl Dataset {
         self.skipped_rows.push(skipped_row);
     }
 
+    /// The file that has an input row.
+    fn find_file(&self, row: u64) -> Option<&FileRows> {
+        self.files.get(self.files.partition_point(|file| file.first <= row).checked_sub(1)?)
+    }
+
     fn located(&self, row: u64, kind: &'static str, reason: String) -> SkippedRow {
         let row = self.schema().map_or(row, |schema| schema.row_with(CellNumber(row)).0);
-        let at = self.files.partition_point(|file| file.first <= row);
         let none = FileRows::default();
-        let file = at.checked_sub(1).and_then(|i| self.files.get(i)).unwrap_or(&none);
+        let file = self.find_file(row).unwrap_or(&none);
         let row_in_file = row - file.first;
         let line = file.lines.binary_search_by_key(&row_in_file, |(row, _)| *row).ok();
         let line = line.and_then(|i| file.lines.get(i)).map(|(_, line)| *line);
@@ -201,6 +207,13 @@ impl Dataset {
     pub fn retain(&mut self, keep: impl FnMut(&Record) -> bool) {
         self.digests.take();
         self.records.retain(keep);
+    }
+
+    /// Takes these records for its own. Their row numbers must differ.
+    pub fn replace_records(&mut self, records: Vec<Record>) {
+        self.digests.take();
+        self.records = records;
+        self.records.sort_by_key(|record| record.row);
     }
 
     /// What a user should know of it before a run.

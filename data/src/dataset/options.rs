@@ -4,17 +4,21 @@ use super::{ChoiceList, SheetRequest};
 use crate::decode::Limits;
 use crate::record::Columns;
 use quorum_core::config::{AnswerForm, DataSection, ImagePlacement};
+use std::collections::HashSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// What a command needs for a cell of a schema, in bytes, if it holds all answers of a few voters in memory.
 const CELL_BYTES: u64 = 7 << 10;
 
 /// How thoroughly images are looked at on opening.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ImageCheck {
     /// Decode each once, so that no damaged image is met in the middle of a run.
     #[default]
     Full,
+    /// Decode each, unless it has one of these hashes, with which it has been decoded before.
+    Unless(Arc<HashSet<blake3::Hash>>),
     /// Size and header only.
     Header,
 }

@@ -1,5 +1,6 @@
 //! Images that are left on disk: what is known of each, and reading it again.
 
+use super::accepted::ImageFinder;
 use super::cells::Cell;
 use super::documents::{Deferred, Demand};
 use super::picture;
@@ -28,6 +29,8 @@ pub struct StoredImage {
     pub(super) row: AssertUnwindSafe<Option<Reread>>,
     /// Set if it was rendered from a document. `file` is then in the cache.
     pub(crate) page: Option<Box<Page>>,
+    /// Set if it is known only from a run's accepted rows. Its size and dimensions then mean nothing.
+    pub(super) finder: AssertUnwindSafe<Option<Arc<ImageFinder>>>,
 }
 
 /// Where a rendered page comes from.
@@ -49,6 +52,10 @@ pub(crate) struct Page {
 
 impl StoredImage {
     pub(crate) fn load(&self) -> Result<Arc<[u8]>, DataError> {
+        if let Some(finder) = &*self.finder {
+            let lost = || DataError::Changed { path: self.file.to_path_buf(), reason: "its image is gone".to_owned() };
+            return finder.find(self.hash, &self.file).ok_or_else(lost);
+        }
         if let Some(file) = self.page.as_ref().and_then(|page| page.render_on_demand(Demand::OnePage)) {
             let path = file?.path;
             let bytes = std::fs::read(&path).map_err(|error| DataError::Changed { path, reason: error.to_string() });

@@ -92,9 +92,7 @@ fn json_labels_may_be_lists() {
     data.attach_labels(&dir.path().join("labels.jsonl")).unwrap();
     assert_eq!(answers(&data), [melons(), melons()]);
 
-    // A run whose stored configuration lacks the key keeps the records that it began with.
-    let stored = quorum_core::config::from_toml("", "stored").unwrap();
-    let data = Dataset::open(&path, &OpenOptions::from(&stored.data)).unwrap();
+    let data = Dataset::open(&path, &OpenOptions { answer_lists: false, ..OpenOptions::default() }).unwrap();
     assert_eq!(answers(&data), [Some("plum".into())]);
     assert!(data.skipped_rows()[0].reason.contains("data.answer_lists"));
 }

@@ -25,9 +25,7 @@
 // These macros panic when the stream is closed, and a process must outlive its readers.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-pub mod data;
 pub mod decisions;
-mod error;
 pub mod field_table;
 pub mod history;
 pub mod known;
@@ -37,9 +35,6 @@ pub mod matching;
 pub mod model_hash;
 mod paths;
 pub mod stored_run;
-mod viewing;
 
-pub use error::PrepareError;
 pub use model_hash::hash_model;
 pub use paths::file_of;
-pub use viewing::looked_at;

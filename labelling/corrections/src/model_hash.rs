@@ -1,8 +1,8 @@
 //! The hash by which a run knows a model's files again.
 
-use crate::error::PrepareError;
 use quorum_model::Checkpoint;
 use quorum_model::memo::{Memo, stamp_file};
+use quorum_store::opening::PrepareError;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

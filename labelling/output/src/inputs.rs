@@ -8,7 +8,7 @@ use quorum_corrections::labels_file::{REVISIONS, find_run};
 use quorum_data::{Limits, decode};
 use quorum_store::record::skipped;
 use quorum_store::rundir::reviewed::REVIEW;
-use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT};
+use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, ROWS};
 use quorum_store::upgrade::LOADER;
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -151,6 +151,7 @@ fn is_image(file: &Path) -> bool {
 fn is_of_a_run(path: &Path) -> bool {
     const FILES: &[&str] = &[
         CONFIG,
+        ROWS,
         REPORT,
         ENDPOINTS,
         LOCK,

@@ -6,9 +6,10 @@ use super::lengths::{Followed, Ruler};
 use super::schema;
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_core::reward::RewardSource;
-use quorum_corrections::data::{open, open_within_memory};
-use quorum_data::{DataError, Dataset, Fault};
+use quorum_data::dataset::AcceptedSplit;
+use quorum_data::{DataError, Dataset, Fault, ImageCheck};
 use quorum_model::Checkpoint;
+use quorum_store::opening::{AcceptedData, open_checked, open_within_memory};
 use quorum_votes::sample_only::SampleOnly;
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ pub(super) struct RunData {
 }
 
 impl RunData {
-    pub fn open(config: &RunConfig, sample_only: Option<SampleOnly>) -> Result<Self, PrepareError> {
+    pub fn open(config: &RunConfig, sample_only: Option<SampleOnly>, check: &ImageCheck) -> Result<Self, PrepareError> {
         if !config.data.schema.is_empty() && matches!(sample_only, Some(SampleOnly::Rollouts | SampleOnly::Probe)) {
             return Err(PrepareError::Unfit("this command does not work with data.schema; remove it".into()));
         }
@@ -58,26 +59,39 @@ impl RunData {
             test_key,
         };
         Ok(match sample_only {
-            Some(SampleOnly::Evaluation) => ask_only(test_data(config)?, "data.test"),
+            Some(SampleOnly::Evaluation) => ask_only(open_test_data(config, check)?, "data.test"),
             Some(SampleOnly::Greedy | SampleOnly::Vote) => {
                 ask_only(unlabelled_data(config)?.into_input_rows(), QUESTIONS)
             }
             Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => ask_only(voter_questions(config)?, QUESTIONS),
             Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
-                let (train, test) = datasets(config)?;
+                let (train, test) = datasets(config, check)?;
                 Self { train, test, has_steps: true, test_key: "data.test" }
             }
         })
     }
 
-    /// Skips the rows that the model cannot take. Fails if a data set has no others.
-    pub fn keep_usable(&mut self, config: &RunConfig, ruler: &Ruler<'_>) -> Result<(), PrepareError> {
+    /// Skips the rows that the model cannot take, and measures none that is `accepted` already. Fails if a data set has
+    /// no others.
+    pub fn keep_usable(
+        &mut self,
+        config: &RunConfig,
+        ruler: &Ruler<'_>,
+        accepted: Option<&AcceptedData>,
+    ) -> Result<(), PrepareError> {
+        let narrow = |key: &str, data: &mut Dataset, followed, accepted: Option<&AcceptedSplit>| {
+            ruler.narrow_unless(data, followed, |row| accepted.is_some_and(|rows| rows.has_row(row)));
+            any_left(key, data)
+        };
         if self.has_steps {
             let followed = Followed::for_training(config);
-            self.train.edit_input_rows(|prompts| usable("data.train", ruler, prompts, followed))?;
+            let accepted = accepted.map(|data| &data.train);
+            self.train.edit_input_rows(|prompts| narrow("data.train", prompts, followed, accepted))?;
         }
         match &mut self.test {
-            Some(test) => usable(self.test_key, ruler, test, Followed::Evaluated),
+            Some(test) => {
+                narrow(self.test_key, test, Followed::Evaluated, accepted.and_then(|data| data.test.as_ref()))
+            }
             None => Ok(()),
         }
     }
@@ -119,9 +133,9 @@ pub fn open_unlabelled(config: &RunConfig, cell_bytes: u64) -> Result<Dataset, P
 }
 
 /// Loads the training data and, if evaluation is on, the test data. Reports errors in both together.
-pub(super) fn datasets(config: &RunConfig) -> Result<(Dataset, Option<Dataset>), PrepareError> {
+pub(super) fn datasets(config: &RunConfig, check: &ImageCheck) -> Result<(Dataset, Option<Dataset>), PrepareError> {
     let evaluated = config.eval.enabled && !config.data.test.is_empty();
-    match (training_data(config), evaluated.then(|| test_data(config)).transpose()) {
+    match (open_training_data(config, check), evaluated.then(|| open_test_data(config, check)).transpose()) {
         (Ok(train), Ok(test)) => Ok((train, test)),
         (Err(train), Err(test)) => Err(PrepareError::Both(Box::new(train), Box::new(test))),
         (Err(e), _) | (_, Err(e)) => Err(e),
@@ -129,18 +143,22 @@ pub(super) fn datasets(config: &RunConfig) -> Result<(Dataset, Option<Dataset>),
 }
 
 pub fn training_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    open_training_data(config, &ImageCheck::Full)
+}
+
+fn open_training_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset, PrepareError> {
     let key = "data.train";
     schema::check(config)?;
     let mut questions = DataSection { answer_column: optional_answer_column(config), ..config.data.clone() };
     if !config.objective.kind.needs_responses() {
         questions.response_column = "none".to_owned();
     }
-    let mut train = open(&config.data.train, &questions).map_err(|e| PrepareError::data(key, e));
+    let mut train = open_checked(&config.data.train, &questions, check).map_err(|e| PrepareError::data(key, e));
     let has_bad_values = |train: &Dataset| train.skipped_by_kind().contains_key(Fault::BAD_VALUE);
     if config.rollout.reward == RewardSource::Function && train.as_ref().map_or(true, has_bad_values) {
         // A function's ground truth may be a structure that Quorum cannot read as a label.
         questions.answer_column = "none".to_owned();
-        if let Ok(unlabelled) = open(&config.data.train, &questions)
+        if let Ok(unlabelled) = open_checked(&config.data.train, &questions, check)
             && train.as_ref().map_or(true, |train| train.len() < unlabelled.len())
         {
             train = Ok(unlabelled);
@@ -212,11 +230,15 @@ fn skip_unlabelled(key: &str, images: &mut Dataset) -> Result<(), PrepareError> 
 
 /// With a schema, its rows are images, not cells.
 pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
+    open_test_data(config, &ImageCheck::Full)
+}
+
+fn open_test_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset, PrepareError> {
     let key = "data.test";
     schema::check(config)?;
     // Held-out questions need no reference responses.
     let questions = DataSection { response_column: "none".to_owned(), ..config.data.clone() };
-    let mut test = open(&config.data.test, &questions).map_err(|e| PrepareError::data(key, e))?;
+    let mut test = open_checked(&config.data.test, &questions, check).map_err(|e| PrepareError::data(key, e))?;
     test.find_labels().map_err(|e| PrepareError::data(key, e))?;
     if test.schema().is_some() {
         test = test.into_input_rows();

@@ -4,9 +4,9 @@ use super::PrepareError;
 use super::request::RunRequest;
 use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, ReplaySection};
-use quorum_corrections::data::open;
 use quorum_data::Record;
 use quorum_hub::general::{CHECK, Questions, REPLAY};
+use quorum_store::opening::open;
 use quorum_votes::general::OwnImages;
 use std::collections::HashSet;
 

@@ -5,6 +5,7 @@ use super::model::Hashes;
 use super::stored_run::{RowKey, json_write};
 use quorum_data::Dataset;
 use quorum_store::ledger::{EARLIER_ROWS, KNOWN_LABELS, ROW_KEYS, TRAINED_TEST_ROWS, Write};
+use quorum_store::upgrade;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::sample_only::SampleOnly;
 use std::path::Path;
@@ -33,6 +34,7 @@ pub(super) fn make_first_writes(run_id: &str, inputs: &RunInputs, hashes: Hashes
     ];
     let mut writes = Vec::from_iter(facts.into_iter().chain(hashes).map(|(key, value)| Write::Meta { key, value }));
 
+    writes.push(upgrade::mark_release());
     if !inputs.known_labels.is_empty() {
         writes.push(json_write(KNOWN_LABELS, &inputs.known_labels)?);
     }

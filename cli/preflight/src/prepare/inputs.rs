@@ -8,13 +8,15 @@ use super::lengths::Ruler;
 use super::model::{CheckedWeights, Hashes, check_weights};
 use super::pixels::{PixelRule, PromptSet, fit_pixels};
 use super::request::RunRequest;
+use super::resume::Stored;
 use super::thought::fit_thought;
 use super::tiles::fit_tiles;
 use super::unusual::{Known, describe_choices, describe_data, unusual};
 use quorum_core::config::{self, RunConfig};
 use quorum_core::reward::RewardSource;
-use quorum_data::Dataset;
+use quorum_data::{Dataset, ImageCheck};
 use quorum_model::Checkpoint;
+use quorum_store::opening::AcceptedData;
 use quorum_votes::choices::caption_tokens;
 use quorum_votes::inputs::{Frozen, Model, RunInputs};
 use quorum_votes::sample_only::SampleOnly;
@@ -25,6 +27,8 @@ use std::path::Path;
 pub(super) struct OpenedInputs {
     pub inputs: RunInputs,
     pub hashes: Hashes,
+    /// Whether the run has stored its rows already. The data has been held against them then, and not hashed.
+    pub has_accepted_rows: bool,
     /// Notes on the data, and on the settings that were fitted to it and to the model.
     pub input_notes: Vec<String>,
     /// Warnings of settings that are probably unintended.
@@ -34,10 +38,11 @@ pub(super) struct OpenedInputs {
 /// Opens the model and data. A resumed run keeps its configuration.
 pub(super) fn open_inputs(
     mut config: RunConfig,
-    is_resumed: bool,
+    stored: Option<&Stored>,
     sample_only: Option<SampleOnly>,
     request: &RunRequest,
 ) -> Result<OpenedInputs, PrepareError> {
+    let is_resumed = stored.is_some();
     let trains = sample_only.is_none();
     let mut checkpoint = open_checkpoint(&config, sample_only)?;
     let early_weights = check_weights_early(&config, &checkpoint, trains)?;
@@ -46,13 +51,15 @@ pub(super) fn open_inputs(
         (config, input_notes) = fit_positions(config, checkpoint.processor.max_positions());
     }
 
-    let mut data = RunData::open(&config, sample_only)?;
+    let accepted = stored.and_then(|stored| stored.read_accepted_rows(&config));
+    let image_check = accepted.as_ref().map_or(ImageCheck::Full, AcceptedData::to_image_check);
+    let mut data = RunData::open(&config, sample_only, &image_check)?;
     if !is_resumed {
         let sets = PromptSet::list(&config, Some(&data.train), data.test.as_ref());
         let pixel_rule = PixelRule::new(request.fits_images);
         input_notes.extend(fit_pixels(&mut config, &mut checkpoint.processor, &sets, pixel_rule));
     }
-    data.keep_usable(&config, &Ruler::new(&config, &checkpoint.processor))?;
+    data.keep_usable(&config, &Ruler::new(&config, &checkpoint.processor), accepted.as_ref())?;
     let RunData { train, mut test, .. } = data;
     if checkpoint.processor.is_contrastive()
         && let Some(questions) = &mut test
@@ -67,8 +74,14 @@ pub(super) fn open_inputs(
         None => check_weights(&config, &checkpoint, trains)?,
     };
     hashes.extend(train.list_installed_fonts().map(|fonts| ("fonts", fonts)));
-    hashes.push(("data_train", train.digest()));
-    hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
+    let has_accepted_rows = accepted.is_some();
+    match stored.zip(accepted) {
+        Some((stored, accepted)) => stored.verify_rows(&accepted, &train, test.as_ref())?,
+        None => {
+            hashes.push(("data_train", train.digest()));
+            hashes.push(("data_test", test.as_ref().map(Dataset::digest).unwrap_or_default()));
+        }
+    }
 
     let processor = &checkpoint.processor;
     if !is_resumed {
@@ -103,7 +116,7 @@ pub(super) fn open_inputs(
         input_notes.extend(attach_row_details(&mut inputs)?);
     }
     choices::check(&inputs)?;
-    Ok(OpenedInputs { inputs, hashes, input_notes, unusual_settings })
+    Ok(OpenedInputs { inputs, hashes, has_accepted_rows, input_notes, unusual_settings })
 }
 
 /// Adds the labels that are only charted, and the columns that reward functions get.

@@ -3,18 +3,20 @@
 use super::PrepareError;
 use super::identity::{make_first_writes, new_run_id};
 use super::known::{adapt, take_misfits};
-use super::looked_at;
+use super::labels_file::Revisions;
 use super::stored_run::{Answers, RowIndex, RowKey, StoredRun};
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind, shell};
 use quorum_corrections::decisions::merge_decisions;
 use quorum_store::ledger::{History, LedgerDraft, POOLED, SAMPLE_ONLY, Write, pool_writes};
+use quorum_store::opening::{open_to_look, store_accepted_rows};
 use quorum_store::rundir::{CONFIG, LEDGER, replace, reviewed};
-use quorum_votes::inputs::RunInputs;
+use quorum_store::upgrade;
+use quorum_votes::inputs::{Model, RunInputs};
 use quorum_votes::known::{KnownLabel, Review};
 use quorum_votes::pool::{Labelled, pooled_and_fused};
-use quorum_votes::teacher_answer::TeacherAnswer;
+use quorum_votes::teacher_answer::{FinalLabel, TeacherAnswer};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::Path;
@@ -41,6 +43,7 @@ pub fn save_with(
 /// A run without steps that has not yet replaced the one in `run.dir`.
 pub struct RunDraft<'a> {
     inputs: &'a RunInputs,
+    run_id: String,
     ledger: LedgerDraft,
 }
 
@@ -58,12 +61,13 @@ impl<'a> RunDraft<'a> {
         mut writes: Vec<Write>,
     ) -> Result<Self, PrepareError> {
         let dir = Path::new(&inputs.config.run.dir);
-        writes.extend(make_first_writes(&new_run_id(dir), inputs, Vec::new())?);
+        let run_id = new_run_id(dir);
+        writes.extend(make_first_writes(&run_id, inputs, Vec::new())?);
         writes.push(Write::Meta { key: SAMPLE_ONLY, value: true.to_string() });
         writes.extend(pool_writes(0, labelled).map_err(|error| PrepareError::Unfit(error.to_string()))?);
         let rows = to_writes(POOLED, labels).chain(to_writes(TaskKind::Teach.name(), answered));
         let ledger = LedgerDraft::fill(&dir.join(LEDGER), writes.into_iter().map(Ok).chain(rows))?;
-        Ok(Self { inputs, ledger })
+        Ok(Self { inputs, run_id, ledger })
     }
 
     /// Replaces the run. Its review stays.
@@ -71,7 +75,9 @@ impl<'a> RunDraft<'a> {
     /// # Errors
     /// It cannot be written.
     pub fn commit(self) -> Result<(), PrepareError> {
-        replace(Path::new(&self.inputs.config.run.dir), CONFIG, &self.inputs.config_toml)?;
+        let dir = Path::new(&self.inputs.config.run.dir);
+        store_accepted_rows(dir, &self.run_id, self.inputs)?;
+        replace(dir, CONFIG, &self.inputs.config_toml)?;
         Ok(self.ledger.commit()?)
     }
 }
@@ -159,14 +165,16 @@ impl Reopened {
                  --recipe adapt",
             ));
         }
-        let (mut inputs, gone) = looked_at(config, None)?;
-        gone.map_or(Ok(()), |why| Err(refuse_moved_data(dir, &why)))?;
-        let run = StoredRun::from_history(dir, history, inputs.train())?;
+        let config = quorum_hub::bundled::located(config);
+        let mut data = open_to_look(&config.data).map_err(|error| refuse_moved_data(dir, &error.to_string()))?;
+        let run = StoredRun::on_own_data(dir, history, &config, &mut data)?;
+        let toml = quorum_core::config::to_toml(&config)?;
+        let mut inputs = RunInputs::new(config, toml, data, None, Model::default());
         if run.newest_teacher().is_none() {
             return Err(unfit("has no pseudo-labels yet; wait until its teacher has answered every row, or resume it"));
         }
         let shared = run.shared_rows(inputs.train());
-        let rows = RowIndex::with_wordings(inputs.train(), &run.wordings()?);
+        let rows = run.index_present_rows(inputs.train())?;
         reviewed::restore(dir, &run.history, &mut inputs)?;
         inputs.known_labels = rows.place(std::mem::take(&mut inputs.known_labels));
         Ok(Self { run, inputs, rows, shared })
@@ -196,14 +204,54 @@ impl Reopened {
         }
         let review =
             Review::new(&self.inputs, &self.inputs.config, &answered, &pooled, self.run.history.fusion().as_ref());
-        review.map_err(|error| PrepareError::Unfit(error.to_string()))
+        let mut review = review.map_err(|error| PrepareError::Unfit(error.to_string()))?;
+        if upgrade::has_fixed_labels(&self.run.history) {
+            review.fix_labels(&self.list_last_labels(&pooled)?);
+        }
+        Ok(review)
     }
 
-    /// Labels the rows again from the stored ballots and under the run's own rules, now with these `labels`.
+    /// Each present row's label as it was last written, or else as the run gave it. A person's own labels are left out,
+    /// since they may be undone.
+    fn list_last_labels(&self, pooled: &[(u64, TeacherAnswer)]) -> Result<HashMap<u64, FinalLabel>, PrepareError> {
+        let mut labels = HashMap::from_iter(pooled.iter().map(|(row, answer)| (*row, answer.to_model_label())));
+        labels.extend(Revisions::load(&self.run)?.list_model_labels(&self.rows));
+        Ok(labels)
+    }
+
+    /// The stored labels, with a person's `labels` on top.
+    fn correct_fixed_labels(&self, labels: &[KnownLabel]) -> Result<Labelled, PrepareError> {
+        let mut labelled = Labelled {
+            labels: self.renumber(&self.run.pooled()?),
+            fusion: self.run.history.fusion(),
+            known: None,
+            notes: Vec::new(),
+        };
+        self.apply_review(labels, &mut labelled)?;
+        if let Some(fusion) = &mut labelled.fusion {
+            fusion.known_labels = labelled.labels.iter().filter(|(_, answer)| answer.is_by_person()).count();
+        }
+        Ok(labelled)
+    }
+
+    /// Gives each row the label that its review shows after a person's `labels`.
+    fn apply_review(&self, labels: &[KnownLabel], labelled: &mut Labelled) -> Result<(), PrepareError> {
+        let mut review = self.review()?;
+        review.decide(labels);
+        for (row, answer) in &mut labelled.labels {
+            answer.known = self.inputs.training_record(*row).and_then(|record| review.make_final_label(record));
+        }
+        Ok(())
+    }
+
+    /// Labels the rows again from the stored ballots, now with these `labels`.
     ///
     /// # Errors
     /// Its ledger is damaged.
     pub fn relabel(&mut self, labels: &[KnownLabel]) -> Result<Labelled, PrepareError> {
+        if upgrade::has_fixed_labels(&self.run.history) {
+            return self.correct_fixed_labels(labels);
+        }
         let stored = self.run.answered()?;
         let is_unchanged = self.shared.values().eq(stored.keys());
         let answered = self.renumber(&stored);
@@ -216,11 +264,7 @@ impl Reopened {
         let mut labelled = labelled.map_err(|error| PrepareError::Unfit(error.to_string()))?;
         if !is_unchanged {
             // The review starts from the stored pseudo-labels, to which the rows that have gone still contribute.
-            let mut review = self.review()?;
-            review.decide(labels);
-            for (row, answer) in &mut labelled.labels {
-                answer.known = self.inputs.training_record(*row).and_then(|record| review.make_final_label(record));
-            }
+            self.apply_review(labels, &mut labelled)?;
         }
         Ok(labelled)
     }
@@ -243,9 +287,8 @@ impl Reopened {
         }
         let then = |key: &RowKey| self.run.rows.by_row(*self.shared.get(&key.row)?);
         let renamed = self.rows.keys().filter(|key| then(key).is_some_and(|then| !then.has_names_of(key)));
-        let by_name = "warning: the data has changed, and this older run knows most of its images only by their names";
         let notes = [
-            (!self.run.is_exact).then(|| by_name.to_owned()),
+            (!self.run.is_exact).then(|| upgrade::KNOWN_BY_NAME.to_owned()),
             note(removed.collect(), "removed or changed", "your labels for them are kept"),
             note(renamed.collect(), "renamed", "their labels follow them"),
             note(added, "added", "the review leaves them out until a new run has labelled them"),

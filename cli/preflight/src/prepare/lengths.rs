@@ -141,11 +141,21 @@ impl<'a> Ruler<'a> {
 
     /// Skips every record that cannot be encoded or is too long for the model.
     pub fn narrow(&self, data: &mut Dataset, followed: Followed) {
-        let all: Vec<usize> = (0..data.len()).collect();
-        let mut lengths = self.lengths(data, &all, followed).into_iter();
-        data.skip_where(|_| match lengths.next()? {
-            Ok(length) => self.too_long(&length),
-            Err(error) => Some(error.to_string()),
+        self.narrow_unless(data, followed, |_| false);
+    }
+
+    /// The same without measuring the rows that are known to fit.
+    pub fn narrow_unless(&self, data: &mut Dataset, followed: Followed, is_known_to_fit: impl Fn(u64) -> bool) {
+        let unknown = Vec::from_iter((0..data.len()).filter(|&index| !is_known_to_fit(data.records()[index].row)));
+        let mut lengths = self.lengths(data, &unknown, followed).into_iter();
+        data.skip_where(|record| {
+            if is_known_to_fit(record.row) {
+                return None;
+            }
+            match lengths.next()? {
+                Ok(length) => self.too_long(&length),
+                Err(error) => Some(error.to_string()),
+            }
         });
     }
 }

@@ -7,9 +7,11 @@ use crate::prepare::model::Hashes;
 use crate::prepare::pixels::REQUESTED_PIXELS;
 use crate::prepare::{PrepareError, RunRequest, file_of};
 use quorum_core::config::{self, RunConfig};
+use quorum_data::Dataset;
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
+use quorum_store::opening::AcceptedData;
 use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
-use quorum_store::upgrade::LOADER;
+use quorum_store::upgrade::{self, LOADER};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -37,6 +39,32 @@ impl Stored {
         Ok(Self { config: config::to_toml(config)?, ..self })
     }
 
+    pub(super) fn read_accepted_rows(&self, config: &RunConfig) -> Option<AcceptedData> {
+        AcceptedData::read(&self.path, &self.run_id, &config.data)
+    }
+
+    /// Fails with what has changed, unless the data has exactly the `accepted` rows.
+    pub(super) fn verify_rows(
+        &self,
+        accepted: &AcceptedData,
+        train: &Dataset,
+        test: Option<&Dataset>,
+    ) -> Result<(), PrepareError> {
+        let Some((key, changes)) = accepted.find_changes(train, test) else { return Ok(()) };
+        if self.is_sample_only() {
+            return Err(self.refuse_mixing(&format!("other data ({changes})")));
+        }
+        Err(PrepareError::Unfit(format!(
+            "the content of {key} changed since run {} began: {changes}. Put the old files back, or start a new run",
+            self.path.display()
+        )))
+    }
+
+    /// Whether the run began with exactly this model and data.
+    pub(super) fn has_digests(&self, hashes: &Hashes) -> bool {
+        hashes.iter().all(|(key, hash)| self.meta.get(*key).is_none_or(|then| then == hash))
+    }
+
     pub(super) fn has_meta(&self, key: &str) -> bool {
         self.meta.contains_key(key)
     }
@@ -59,7 +87,6 @@ impl Stored {
 pub(super) fn stored_as(sample_only: bool, dir: &Path) -> Result<Stored, PrepareError> {
     let mut stored = stored(dir)?;
     if sample_only {
-        // Runs that were started with an idle learner lack this key.
         stored.meta.insert(SAMPLE_ONLY.into(), true.to_string());
     } else if stored.is_sample_only() {
         let dir = dir.display();
@@ -127,8 +154,8 @@ pub(crate) fn restore_configuration(dir: &Path) -> Result<(), PrepareError> {
 pub fn check(stored: &Stored, request: &RunRequest, config: RunConfig) -> Result<RunConfig, PrepareError> {
     refuse_unusable_settings(stored, request, &config)?;
     let config = same_configuration(stored, config)?;
-    let opened = open_inputs(config.clone(), true, None, request)?;
-    same_content(stored, &opened.hashes)?;
+    let opened = open_inputs(config.clone(), Some(stored), None, request)?;
+    same_content(stored, &opened.inputs.config, &opened.hashes)?;
     Ok(config)
 }
 
@@ -265,7 +292,7 @@ fn flat(table: &Table) -> BTreeMap<String, Value> {
 }
 
 /// Fails if model or data changed since the run began.
-pub(crate) fn same_content(stored: &Stored, hashes: &Hashes) -> Result<(), PrepareError> {
+pub(crate) fn same_content(stored: &Stored, config: &RunConfig, hashes: &Hashes) -> Result<(), PrepareError> {
     for (key, hash) in hashes {
         let name = match *key {
             "model_files" | "side_files" | "frozen_sha256" => "model.path",
@@ -273,6 +300,9 @@ pub(crate) fn same_content(stored: &Stored, hashes: &Hashes) -> Result<(), Prepa
             _ => "data.test",
         };
         if let Some(then) = stored.meta.get(*key).filter(|then| *then != hash) {
+            if !stored.is_sample_only() && upgrade::explains_other_digest(&stored.path, &stored.meta, config, key) {
+                continue;
+            }
             if *key == "fonts" {
                 return Err(PrepareError::Unfit(format!(
                     "the fonts that stand in for those missing from data.train changed since run {} began, from \

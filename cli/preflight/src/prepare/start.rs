@@ -10,9 +10,10 @@ use super::request::RunRequest;
 use super::{known, prompts, resume, row_texts, teacher_run, user_files};
 use quorum_core::config::RunConfig;
 use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
+use quorum_store::opening::store_accepted_rows;
 use quorum_store::record::{skipped, tensorboard};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
-use quorum_store::upgrade::LOADER;
+use quorum_store::upgrade::{self, LOADER};
 use quorum_votes::evaluate::metrics_by_version;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::sample_only::SampleOnly;
@@ -33,6 +34,8 @@ pub struct Prepared {
     pub epoch: u64,
     /// Notes on a new run's given and derived settings, one line each.
     pub notes: Vec<String>,
+    /// Whether this command has taken the run over from another release.
+    pub is_upgraded: bool,
 }
 
 impl Prepared {
@@ -41,11 +44,11 @@ impl Prepared {
     /// # Errors
     /// The ledger cannot be read.
     pub fn reopened(self) -> Result<Self, PrepareError> {
-        let Self { inputs, ledger, dir, run_id, notes, .. } = self;
+        let Self { inputs, ledger, dir, run_id, notes, is_upgraded, .. } = self;
         drop(ledger);
         let (ledger, history) = Ledger::open(&dir.ledger())?;
         let recovery = recover(&history, supervised_per_step(&inputs.config))?;
-        Ok(Self { inputs, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes })
+        Ok(Self { inputs, ledger, dir, recovery, epoch: history.epoch, history, run_id, notes, is_upgraded })
     }
 }
 
@@ -89,8 +92,8 @@ pub async fn prepare_checked(
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let requested_pixels = config.data.max_pixels;
-    let OpenedInputs { mut inputs, hashes, input_notes, unusual_settings } =
-        open_inputs(config, is_resumed, sample_only, request)?;
+    let OpenedInputs { mut inputs, hashes, has_accepted_rows, input_notes, unusual_settings } =
+        open_inputs(config, stored.as_ref(), sample_only, request)?;
     inputs.has_derived_pixels = match &stored {
         Some(stored) => stored.has_meta(REQUESTED_PIXELS),
         None => inputs.config.data.max_pixels != requested_pixels,
@@ -115,15 +118,19 @@ pub async fn prepare_checked(
     let path = Path::new(&inputs.config.run.dir);
     let dir = if is_resumed { RunDir::open(path)? } else { RunDir::create(path)? };
     if let Some(stored) = &stored {
-        resume::same_content(stored, &hashes)?;
+        resume::same_content(stored, &inputs.config, &hashes)?;
         notes.extend(resume::behind(stored)?);
     }
+    let is_upgraded = trains && is_resumed && upgrade::adopt_unfinished_run(&dir, &inputs, &hashes, &mut notes).await?;
     dir.write(CONFIG, &inputs.config_toml)?;
 
     let run_id = match &stored {
         Some(stored) => stored.run_id.clone(),
         None => new_run_id(path),
     };
+    if !has_accepted_rows && (is_upgraded || stored.as_ref().is_none_or(|stored| stored.has_digests(&hashes))) {
+        store_accepted_rows(dir.path(), &run_id, &inputs)?;
+    }
     if !is_resumed {
         let (teacher_writes, teacher_note) = teacher_run::import_answers(&inputs, &hashes)?;
         notes.extend(teacher_note);
@@ -149,7 +156,7 @@ pub async fn prepare_checked(
     let recovery = recover(&history, supervised_per_step(&inputs.config))?;
     align_files_with_ledger(&dir, &inputs, &history, &recovery)?;
     let epoch = history.epoch;
-    Ok(Prepared { inputs: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes })
+    Ok(Prepared { inputs: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes, is_upgraded })
 }
 
 /// Refuses the directory of a new run if the run would replace or delete what another program has left there.

@@ -82,7 +82,7 @@ fn try_import(inputs: &RunInputs, hashes: &Hashes) -> Result<(Vec<Write>, Option
     if !path.join(LEDGER).is_file() {
         return Err(unfit(format!("it holds no run ({LEDGER} is missing)")));
     }
-    let run = StoredRun::open(path, inputs.train())?;
+    let run = StoredRun::open(path, inputs)?;
     let shared = shared_rows(&run, inputs, hashes).map_err(|why| unfit(why.into()))?;
     if config.teacher.has_voters() {
         // Ballots are imported later, when each voter runs.

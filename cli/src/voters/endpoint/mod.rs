@@ -18,6 +18,7 @@ pub(super) mod object;
 mod request;
 mod stored;
 
+use super::local::VoterTurn;
 use crate::show::stages;
 use anyhow::{anyhow, ensure};
 use job::{EndpointJob, Question};
@@ -30,6 +31,7 @@ use quorum_data::{ImageBytes, Record};
 use quorum_votes::ballot::{Ballot, Ballots};
 use quorum_votes::inputs::RunInputs;
 use request::Prompt;
+use serde_json::json;
 use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 use std::time::Duration;
@@ -60,14 +62,34 @@ impl Endpoint {
     }
 
     /// Collects ballots, and asks only for replies that are not stored. They are stored in the cache directory, or in
-    /// `work` if there is none.
-    pub fn collect_ballots(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
-        let Some(schema) = inputs.train().schema() else { return self.ask(inputs, records, work) };
+    /// `work` if there is none. Where a reply is not there, its row keeps any ballot that is `paid` for already.
+    pub fn collect_ballots(
+        &self,
+        inputs: &RunInputs,
+        records: &[&Record],
+        work: &Path,
+        mut paid: Ballots,
+    ) -> anyhow::Result<Ballots> {
+        let has_answer = |cell: &Record| paid.get(&cell.row).is_some_and(|ballot| ballot.answer().is_some());
+        let is_paid = |row: &Record| inputs.train().cells_in(row.input_row()).iter().any(has_answer);
+        let asked = self.ask_for_cells(inputs, records, work, &is_paid)?;
+        paid.extend(asked);
+        Ok(paid)
+    }
+
+    fn ask_for_cells(
+        &self,
+        inputs: &RunInputs,
+        records: &[&Record],
+        work: &Path,
+        is_paid: &dyn Fn(&Record) -> bool,
+    ) -> anyhow::Result<Ballots> {
+        let Some(schema) = inputs.train().schema() else { return self.ask(inputs, records, work, is_paid) };
 
         // With a schema, each record is one field of an image, and one request asks for all of the image's fields.
         let rows = BTreeSet::from_iter(records.iter().map(|cell| cell.input_row()));
         let images: Vec<_> = rows.into_iter().filter_map(|row| inputs.train().input_rows().by_row(row.0)).collect();
-        let by_image = self.ask(inputs, &images, work)?;
+        let by_image = self.ask(inputs, &images, work, is_paid)?;
 
         let mut ballots = Ballots::new();
         for image in images {
@@ -79,7 +101,13 @@ impl Endpoint {
     }
 
     /// Collects a ballot for each row of the input. Rows with the same content share one request.
-    fn ask(&self, inputs: &RunInputs, records: &[&Record], work: &Path) -> anyhow::Result<Ballots> {
+    fn ask(
+        &self,
+        inputs: &RunInputs,
+        records: &[&Record],
+        work: &Path,
+        is_paid: &dyn Fn(&Record) -> bool,
+    ) -> anyhow::Result<Ballots> {
         let dir = inputs.config.cache.root().unwrap_or_else(|| work.to_owned()).join("answers");
         let replies = ReplyCache::open(&dir, self.chat.url(), &self.model)?;
 
@@ -89,8 +117,8 @@ impl Endpoint {
         for &record in records {
             let prompt = Prompt { inputs, record };
             let key = prompt.key(self.chat.fields().extra());
-            if seen.insert(key.clone()) {
-                let stored = self.find_stored(&replies, &key, &prompt);
+            let stored = self.find_stored(&replies, &key, &prompt);
+            if (stored.is_some() || !is_paid(record)) && seen.insert(key.clone()) {
                 questions.push(Question { key: key.clone(), prompt, stored });
             }
             keys.push(key);
@@ -111,16 +139,19 @@ impl Endpoint {
 
     /// The ballot of a reply that has been paid for already.
     fn find_stored(&self, replies: &ReplyCache, key: &str, prompt: &Prompt) -> Option<Ballot> {
-        if let Some(reply) =
-            replies.get(key).or_else(|| replies.get(&prompt.full_size_key(self.chat.fields().extra())?))
-        {
-            return Some(reply.to_ballot(prompt));
-        }
-        if replies.is_empty() || !self.chat.fields().extra().is_empty() {
+        if replies.is_empty() {
             return None;
         }
-        let mut legacy_replies = prompt.legacy_keys().filter_map(|key| replies.get(&key));
-        let reply = legacy_replies.find(|reply| reply.is_still_usable(prompt))?;
+        let find_full_size =
+            || prompt.list_full_size_keys(self.chat.fields().extra()).iter().find_map(|key| replies.get(key));
+        if let Some(reply) = replies.get(key).or_else(find_full_size) {
+            return Some(reply.to_ballot(prompt));
+        }
+        if !self.chat.fields().extra().is_empty() {
+            return None;
+        }
+        let mut limited_replies = prompt.list_limited_keys().filter_map(|key| replies.get(&key));
+        let reply = limited_replies.find(|reply| reply.is_still_usable(prompt))?;
         Some(reply.to_ballot(prompt))
     }
 
@@ -148,6 +179,24 @@ impl Endpoint {
             );
         }
     }
+}
+
+/// The answers that the endpoint at `source` gave to these records in earlier runs that asked it in the same way.
+pub(super) fn find_paid_ballots(source: &str, turn: &VoterTurn, records: &[&Record]) -> anyhow::Result<Ballots> {
+    let describe_asking = |config: &RunConfig| {
+        let data = &config.data;
+        let prompt = json!([data.suffix, data.choices, data.schema, config.template.system]);
+        json!([prompt, data.max_pixels, config.vote.extract, config.teacher.extra_body])
+    };
+    let mut paid = Ballots::new();
+    for earlier in turn.earlier_runs {
+        let Some(index) = earlier.run.find_voter(source) else { continue };
+        if describe_asking(&earlier.run.config) == describe_asking(&turn.inputs.config) {
+            let mut stored = earlier.read_ballots(index)?;
+            paid.extend(records.iter().filter_map(|record| stored.remove_entry(&record.row)));
+        }
+    }
+    Ok(paid)
 }
 
 /// The name of the environment variable that holds this voter's API key.

@@ -7,6 +7,7 @@ use quorum_core::RunConfig;
 use quorum_core::spelling::names::natural;
 use quorum_data::schema::Schema;
 use quorum_data::{IMAGE_PLACEHOLDER, Limits, Record};
+use quorum_store::upgrade::list_limited_requests;
 use quorum_votes::ballot::Ballot;
 use quorum_votes::inputs::RunInputs;
 use serde_json::{Map, Value, json};
@@ -54,31 +55,25 @@ impl Prompt<'_> {
     /// The key of the reply. It leaves out the token limit, which has not shaped a reply that finished, and the fields
     /// that are adapted to the server.
     pub fn key(&self, extra_fields: &Map<String, Value>) -> String {
-        self.make_key(extra_fields, self.inputs.config.data.max_pixels)
+        self.make_key(extra_fields, self.name_images(self.inputs.config.data.max_pixels))
     }
 
-    /// The key of a reply to the same images without `data.max_pixels`, which is at least as good.
-    pub fn full_size_key(&self, extra_fields: &Map<String, Value>) -> Option<String> {
-        (self.inputs.config.data.max_pixels > 0).then(|| self.make_key(extra_fields, 0))
+    /// The keys of replies to the same images without `data.max_pixels`, and to them uncut, which will do as well.
+    pub fn list_full_size_keys(&self, extra_fields: &Map<String, Value>) -> [String; 2] {
+        [self.name_images(0), self.name_whole_images()].map(|images| self.make_key(extra_fields, images))
     }
 
-    fn make_key(&self, extra_fields: &Map<String, Value>, max_pixels: u64) -> String {
+    fn make_key(&self, extra_fields: &Map<String, Value>, image_names: Vec<Vec<String>>) -> String {
         let mut fields = Value::from(extra_fields.clone());
         fields.sort_all_objects();
-        let messages = self.build_messages(&self.instruction(), self.name_images(max_pixels));
+        let messages = self.build_messages(&self.instruction(), image_names);
         hash(&json!({"messages": messages, "fields": fields}))
     }
 
-    /// The keys under which release c5e8fb0b may have stored a reply. They include the token limit, which may have
-    /// changed since, so the usual limits are tried too.
-    pub fn legacy_keys(&self) -> impl Iterator<Item = String> {
-        let messages = self.build_messages("", self.name_images(0));
-        let mut limits = vec![default_token_limit(&self.inputs.config)];
-        for doublings in 0..5 {
-            limits.push(u64::from(MIN_TOKENS) << doublings);
-            limits.push(4000 << doublings);
-        }
-        limits.into_iter().map(move |limit| hash(&json!({"messages": messages, "max_completion_tokens": limit})))
+    /// The keys of a reply to the question alone, with a token limit in the request.
+    pub fn list_limited_keys(&self) -> impl Iterator<Item = String> {
+        let messages = self.build_messages("", self.name_whole_images());
+        list_limited_requests(messages, default_token_limit(&self.inputs.config)).map(|request| hash(&request))
     }
 
     /// The ballot that a reply gives.
@@ -115,6 +110,10 @@ impl Prompt<'_> {
 
     fn name_images(&self, max_pixels: u64) -> Vec<Vec<String>> {
         self.plan_images(max_pixels).map(|image| vec![image.name()]).collect()
+    }
+
+    fn name_whole_images(&self) -> Vec<Vec<String>> {
+        self.record.images.iter().map(|image| vec![image.hash()]).collect()
     }
 
     /// The names of each answer of `data.choices`. There are none for a row with options, which are in its question.

@@ -93,7 +93,7 @@ impl VoterRun<'_> {
 
     /// The ballots that the run has finished for these records.
     pub fn read_ballots(&self, records: &[&Record]) -> anyhow::Result<Ballots> {
-        let run = StoredRun::open(self.dir, self.inputs.train())?;
+        let run = StoredRun::open(self.dir, self.inputs)?;
         // The data may have changed since the run read it. A run without row keys resumes only on unchanged data.
         let has_row_keys = run.history.meta.contains_key(ROW_KEYS);
         let stored_rows = has_row_keys.then(|| run.shared_rows(self.inputs.train()));

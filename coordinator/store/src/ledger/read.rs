@@ -82,6 +82,11 @@ pub struct History {
 }
 
 impl History {
+    /// Empty if the run has not begun.
+    pub fn run_id(&self) -> &str {
+        self.meta.get("run_id").map_or("", String::as_str)
+    }
+
     /// Named checkpoints, newest first.
     pub fn checkpoints(&self) -> Vec<CheckpointRow> {
         let named = self.steps.iter().rev().filter(|s| !s.checkpoint.is_empty());

@@ -5,12 +5,16 @@ use crate::ledger::moments::reached;
 use std::fs::{self, FileType};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Addresses and process id of the coordinator, while one runs.
 pub const ENDPOINTS: &str = "endpoints.json";
 /// The ledger.
 pub const LEDGER: &str = "ledger.db";
+/// The rows that the run accepted, without their images.
+pub const ROWS: &str = "rows.zip";
 /// The whole configuration of the run.
 pub const CONFIG: &str = "config.resolved.toml";
 /// The final report, written when the run finishes.
@@ -26,7 +30,7 @@ pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError>
 }
 
 /// As [`replace`], for content that `fill` writes piece by piece.
-pub(super) fn replace_with(
+pub(crate) fn replace_with(
     dir: &Path,
     name: &str,
     fill: impl FnOnce(&mut fs::File) -> std::io::Result<()>,
@@ -36,6 +40,16 @@ pub(super) fn replace_with(
     let written = quorum_core::durable::write_via(&temporary, &path, |file| fill(file).map(|()| reached()));
     reached();
     written.map_err(io_error(&path, "write"))
+}
+
+/// Whether nobody has written, renamed or replaced `path` since the ledger in `dir` was written.
+pub fn is_untouched(dir: &Path, path: &Path) -> bool {
+    let Ok(written) = dir.join(LEDGER).metadata().and_then(|ledger| ledger.modified()) else { return false };
+    // Unlike the time of modification, that of the last change of status cannot be set back by a copy.
+    let changed = |file: std::fs::Metadata| {
+        UNIX_EPOCH + Duration::new(file.ctime().unsigned_abs(), file.ctime_nsec().try_into().unwrap_or(0))
+    };
+    [path.metadata(), path.symlink_metadata()].into_iter().all(|file| file.is_ok_and(|f| changed(f) <= written))
 }
 
 /// Fails if a well-known path exists but is not a regular file, or if `dir` is a checkpoint of a run.

@@ -37,7 +37,8 @@ pub mod reviewed;
 mod weights;
 
 pub use error::RunDirError;
-pub use files::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, replace};
+pub(crate) use files::replace_with;
+pub use files::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, ROWS, is_untouched, replace};
 pub use retention::Keep;
 
 use crate::ledger::moments::reached;

@@ -1,7 +1,9 @@
 //! Loads configurations that any release has stored, or that a user wrote for one.
 
+use super::release::read_data_rules;
 use super::younger::list_legacy_values;
 use quorum_core::config::{self, ConfigError, Loader, RunConfig, SourceKind};
+use serde_json::Value as Json;
 use std::collections::BTreeSet;
 use toml::{Table, Value};
 
@@ -34,6 +36,9 @@ const RETIRED: [Retired; 4] = [
 
 fn rewrite(settings: &mut Table, kind: SourceKind) -> Result<(), ConfigError> {
     let is_stored = kind == SourceKind::Resolved || has_every_first_key(settings);
+    if kind == SourceKind::Resolved {
+        keep_times_as_text(settings);
+    }
     let mut refusals = Vec::new();
     for Retired { section, name, harmless, upgrade_step } in RETIRED {
         let Some(value) = settings.get_mut(section).and_then(|keys| keys.as_table_mut()?.remove(name)) else {
@@ -47,6 +52,33 @@ fn rewrite(settings: &mut Table, kind: SourceKind) -> Result<(), ConfigError> {
         add_younger_keys(settings);
     }
     if refusals.is_empty() { Ok(()) } else { Err(ConfigError::Invalid(refusals)) }
+}
+
+/// Takes those formats out of a stored schema that its release did not follow, so that its labels still fit.
+fn keep_times_as_text(settings: &mut Table) {
+    let unfollowed: &[&str] = match read_data_rules(settings) {
+        ..=3 => &["date-time", "time"],
+        4..=7 => &["time"],
+        _ => return,
+    };
+    let text = config::at(settings, "data.schema").and_then(Value::as_str).unwrap_or_default();
+    let Ok(stored) = serde_json::from_str::<Json>(text) else { return };
+    let mut schema = stored.clone();
+    remove_formats(&mut schema, unfollowed);
+    if schema != stored {
+        config::put(settings, "data.schema", schema.to_string().into());
+    }
+}
+
+fn remove_formats(schema: &mut Json, formats: &[&str]) {
+    match schema {
+        Json::Object(keys) => {
+            keys.retain(|key, value| key != "format" || !formats.iter().any(|format| value == format));
+            keys.values_mut().for_each(|inner| remove_formats(inner, formats));
+        }
+        Json::Array(items) => items.iter_mut().for_each(|inner| remove_formats(inner, formats)),
+        _ => {}
+    }
 }
 
 fn read_number(value: &Value) -> Option<f64> {

@@ -67,7 +67,7 @@ pub struct KnownLabel {
     /// The pseudo-label that a review showed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<String>,
-    /// The row's [`Record::image_hash`], which outlasts a reworded question. Older labels have none.
+    /// The row's [`Record::image_hash`], which outlasts a reworded question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_hash: Option<String>,
     /// When it was decided, in microseconds since 1970. Labels without a time come before all others.

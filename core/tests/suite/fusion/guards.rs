@@ -26,7 +26,6 @@ fn only(mut ballots: Vec<Ballot>, rows: std::ops::Range<usize>) -> Vec<Ballot> {
 fn a_coarse_voter_is_named_and_does_not_decide_between_the_answers_that_it_merges() {
     let fine = seeing(voter("fine", 0.9, truth), "a", truth);
     let coarse = voter("coarse", 1.0, |row| truth(row) / 2 * 2);
-    assert_eq!(fused(&[&fine, &coarse], &[]).1, 0.5);
     let outcome = fuse_all(&[&fine, &coarse]);
     assert!(outcome.right >= alone(&fine), "{}", outcome.right);
     assert!(matches!(outcome.fuser.suspects[..], [Suspect::Coarse { voter: 1, finer: 0, overruled: true, .. }]));

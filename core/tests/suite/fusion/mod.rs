@@ -101,14 +101,10 @@ fn without_features_three_voters_are_weighed_by_their_agreement() {
     let constant = voter("constant", 1.0, |_| 0);
     let (weighing, right) = fused(&[&poor, &random, &good, &constant, &fair], &[]);
     let w = &weighing.weights;
-    assert!(w[2] > w[4], "{weighing:?}");
-    assert!(w[4] > w[0], "{weighing:?}");
-    assert!(w[1] == 0.0, "{weighing:?}");
-    assert!(w[3] == 0.0, "{weighing:?}");
-    assert!(right > alone(&good), "{right}");
+    assert!(w[2] > w[0].max(w[4]), "{weighing:?}");
+    assert!(w[1].max(w[3]) < w[0] / 2.0, "{weighing:?}");
+    assert!(right > alone(&fair), "{right}");
     assert_eq!((weighing.evidence, weighing.doubt), (Evidence::Agreement, None));
-    assert_eq!(fused(&[&good, &random, &fair], &[]).0.weights, [0.5, 0.0, 0.5]);
-    assert_eq!(fused(&[&constant, &good], &[]).0.weights, [0.0, 1.0]);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! The histories of the answer cells of all review sheets of a run.
 
 use super::CellHistory;
-use crate::error::PrepareError;
 use crate::matching::item_as_letters;
 use quorum_data::Record;
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::journal::{read_lines, write_lines};
 use quorum_store::rundir::reviewed::REVIEW;
 use quorum_votes::known::KnownLabel;

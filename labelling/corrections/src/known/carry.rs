@@ -1,24 +1,13 @@
 //! Carries a person's labels over to a schema that has changed. A label stays with the field of its name, if it fits.
 
 use crate::decisions::last_decisions;
-use crate::stored_run::{RowIndex, StoredRun};
+use crate::stored_run::RowIndex;
 use quorum_cluster::foreign::printable;
 use quorum_core::text::count;
-use quorum_data::schema::{ABSENT, CellNumber, ColumnFormat, FieldQuestion, Reading, Schema};
+use quorum_data::schema::{ABSENT, CellNumber, ColumnFormat, FieldQuestion, Reading};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::KnownLabel;
 use std::collections::{BTreeMap, HashMap, HashSet};
-
-/// Gives the labels of an older run the names of their fields, which it did not store.
-pub(super) fn name_fields(run: &StoredRun, mut labels: Vec<KnownLabel>) -> Vec<KnownLabel> {
-    let Some(schema) = Schema::from_section(&run.config.data) else { return labels };
-    for label in labels.iter_mut().filter(|label| label.field.is_none()) {
-        if let Some(key) = run.rows.by_item(&label.item) {
-            label.set_field(schema.question_in(CellNumber(key.row)));
-        }
-    }
-    labels
-}
 
 /// A journal keeps the name that a field had at the time. This moves its decisions to where their `copies` in the
 /// ledger are, which have followed each change of the schema.

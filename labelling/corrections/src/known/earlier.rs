@@ -2,7 +2,6 @@
 
 use super::Gathered;
 use crate::decisions::last_decisions;
-use crate::error::PrepareError;
 use crate::paths::file_of;
 use crate::stored_run::{ModelFiles, StoredRun};
 use quorum_core::RunConfig;
@@ -11,6 +10,7 @@ use quorum_data::without_images;
 use quorum_hub::{self as hub, Part};
 use quorum_model::Checkpoint;
 use quorum_store::ledger::EARLIER_ROWS;
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::LEDGER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::EarlierRow;

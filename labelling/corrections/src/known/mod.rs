@@ -18,7 +18,6 @@ pub use reviews::{adapt, find_labels_to_keep};
 pub use reviews::{find_reviewed_run, labels_to_keep, read_review};
 pub use tables::MODEL_LABELLED;
 
-use super::error::PrepareError;
 use super::paths::file_of;
 use super::stored_run::{RowIndex, json_write, saved_at};
 use notes::check_listed;
@@ -28,6 +27,7 @@ use quorum_core::shell;
 use quorum_core::text::one_line;
 use quorum_data::Record;
 use quorum_store::ledger::{ABSENT_LABELS, History, WORDINGS, Write};
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::reviewed;
 use quorum_votes::ballot::{Ballot, Ballots};
 use quorum_votes::inputs::RunInputs;
@@ -137,6 +137,7 @@ fn gather(inputs: &RunInputs) -> Result<Gathered, PrepareError> {
         all.runs.push(run);
     }
     all.rows = RowIndex::with_wordings(inputs.train(), &all.wordings);
+    all.runs.iter().for_each(|reviewed| reviewed.run.add_aliases_to(&mut all.rows));
     let mut sources = Vec::new();
     for name in names {
         let run = all.runs.iter().find(|run| run.name == *name);

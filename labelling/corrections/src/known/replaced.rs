@@ -3,11 +3,11 @@
 //! They stay labels if the pages look the same, or if the earlier file could not be read. Otherwise the file may show
 //! something else, so the voters decide, and the review asks about each label that differs from theirs.
 
-use crate::error::PrepareError;
 use crate::stored_run::{RowIndex, RowKey, StoredRun, json_write};
 use quorum_core::text::count;
 use quorum_data::{ImageBytes, Limits, Record};
 use quorum_store::ledger::Write;
+use quorum_store::opening::PrepareError;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::{KnownLabel, Origin, Place, Version, find_standing};
 use std::collections::{BTreeMap, HashMap};

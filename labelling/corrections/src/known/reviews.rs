@@ -1,11 +1,10 @@
 //! Reads known labels from an earlier run or a review's journal. They find their rows by content alone.
 
 use super::Found;
-use super::carry::{follow_copies, follow_names, name_fields, warn_of_lost_fields};
+use super::carry::{follow_copies, follow_names, warn_of_lost_fields};
 use super::notes::{check_listed, describe};
 use super::order::Source;
 use crate::decisions::{last_decisions, merge_decisions};
-use crate::error::PrepareError;
 use crate::labels_file::LabelsFile;
 use crate::paths::{file_of, find_run, run_beside};
 use crate::stored_run::{RowIndex, RowKey, StoredRun};
@@ -13,9 +12,10 @@ use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::dataset::read_fields;
 use quorum_store::ledger::{ABSENT_LABELS, History, Ledger, WORDINGS};
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::LEDGER;
 use quorum_store::rundir::reviewed::{self, JOURNAL};
-use quorum_store::upgrade::LOADER;
+use quorum_store::upgrade::{self, LOADER};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::{KnownLabel, Origin};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -73,7 +73,7 @@ pub fn find_labels_to_keep(
 /// # Errors
 /// They cannot be read.
 pub fn read_review(run: &StoredRun, inputs: &RunInputs) -> Result<Vec<KnownLabel>, PrepareError> {
-    let rows = RowIndex::with_wordings(inputs.train(), &run.wordings()?);
+    let rows = run.index_present_rows(inputs.train())?;
     let mut notes = Vec::new();
     let file = open_or_warn(run, &mut notes);
     let mut labels = read_run(run, file, inputs, &rows, &mut notes)?.labels();
@@ -111,7 +111,7 @@ fn read_run(
 ) -> Result<Source, PrepareError> {
     let mut reworded = BTreeSet::new();
     let mut carry = |labels: Vec<KnownLabel>| {
-        let mut labels = name_fields(run, labels);
+        let mut labels = upgrade::name_fields(&run.config, &run.rows, labels);
         reworded.extend(follow_names(inputs, rows, &mut labels));
         adapt(inputs, rows, labels)
     };
@@ -175,7 +175,7 @@ impl Reviewed {
     /// `None` if the source stands for no run.
     pub fn open(inputs: &RunInputs, name: &str) -> Result<Option<Self>, PrepareError> {
         let Some(dir) = find_reviewed_run(name) else { return Ok(None) };
-        let run = StoredRun::open(&dir, inputs.train())?;
+        let run = StoredRun::open(&dir, inputs)?;
         let is_also_table = run_beside(name.as_ref()) == dir && is_persons_table(name.as_ref(), &run);
         Ok(Some(Self { is_also_table, name: name.into(), run }))
     }

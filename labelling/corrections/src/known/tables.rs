@@ -2,7 +2,6 @@
 
 use super::Found;
 use super::folder_labels::FolderLabels;
-use crate::data::open_within_memory;
 use crate::labels_file::run_beside;
 use crate::matching::{Matches, RowKeys, match_lines, read_keys};
 use quorum_cluster::foreign::printable;
@@ -11,6 +10,7 @@ use quorum_core::config::DataSection;
 use quorum_core::text::count;
 use quorum_data::dataset::{Field, may_be_unsorted, read_fields};
 use quorum_data::{Dataset, OpenOptions, Record};
+use quorum_store::opening::open_within_memory;
 use quorum_store::rundir::reviewed::JOURNAL;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::{KnownLabel, Origin, Respellings, is_same_spelling, strip_new_marker};

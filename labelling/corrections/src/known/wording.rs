@@ -1,13 +1,13 @@
 //! Decides whether an earlier run asked the present question in other words, or asked something else.
 
 use super::reviews::{Reviewed, is_own};
-use crate::error::PrepareError;
 use crate::paths::file_of;
 use crate::stored_run::StoredRun;
 use quorum_cluster::foreign::printable;
 use quorum_core::answer::Choices;
 use quorum_core::shell;
 use quorum_data::without_images;
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::reviewed::JOURNAL;
 use quorum_votes::inputs::RunInputs;
 use std::path::Path;
@@ -27,6 +27,10 @@ pub(super) fn adopt(
     let run = &reviewed.run;
     // Fields are known by their names.
     if inputs.train().schema().is_some() && !run.config.data.schema.is_empty() && !reviewed.is_vouched_for() {
+        return Ok(None);
+    }
+    // The same settings have given the same question other words.
+    if !run.aliases.is_empty() {
         return Ok(None);
     }
     let Some((then, now)) = run.rows.sole_question().zip(sole_question(inputs)) else { return Ok(None) };

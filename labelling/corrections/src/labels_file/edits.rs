@@ -5,7 +5,6 @@ use super::lineage::{Descent, has_list_hash};
 use super::merge::LineEdit;
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
-use crate::error::PrepareError;
 use crate::history::CellReading;
 use crate::stored_run::{RowIndex, RowKey, saved_at};
 use quorum_cluster::foreign::printable;
@@ -13,6 +12,7 @@ use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_data::schema::{FieldQuestion, strip_mark};
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::reviewed;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::{

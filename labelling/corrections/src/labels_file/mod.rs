@@ -21,7 +21,6 @@ pub use edits::Edits;
 pub use revisions::{REVISIONS, Revisions};
 pub use rewritten::may_become;
 
-use super::error::PrepareError;
 use super::history::CellHistory;
 use super::labels_table::Table;
 use super::paths::file_beside;
@@ -30,6 +29,7 @@ use lineage::Descent;
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_store::ledger::SAMPLE_ONLY;
+use quorum_store::opening::PrepareError;
 use std::path::{Path, PathBuf};
 
 /// What the column `error` says of a row whose label is "none of these".

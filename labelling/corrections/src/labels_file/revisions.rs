@@ -1,10 +1,11 @@
 //! What each revision of a labels' file held when it was written. Only a cell that differs from that is a person's.
 
-use crate::error::PrepareError;
 use crate::history::{CellHistory, CellReading};
 use crate::labels_table::cells::Cells;
 use crate::stored_run::{RowIndex, RowKey, StoredRun};
+use quorum_store::opening::PrepareError;
 use quorum_store::rundir::journal::{read_lines, write_lines};
+use quorum_votes::teacher_answer::FinalLabel;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +107,20 @@ impl Revisions {
         let written = self.all.get(self.published).into_iter().flat_map(|revision| revision.cells.keys());
         let found = BTreeSet::from_iter(written.filter_map(|&row| Some(&rows.find(&self.rows[row])?.item)));
         had.keys().filter_map(|key| rows.find(key)).any(|key| !found.contains(&key.item))
+    }
+
+    /// The labels of the present `rows` as they were last written, as far as models gave them.
+    pub fn list_model_labels(&self, rows: &RowIndex) -> Vec<(u64, FinalLabel)> {
+        let mut labels = Vec::new();
+        for (&index, cell) in self.all.get(self.published).into_iter().flat_map(|revision| &revision.cells) {
+            let Cells { label, confidence, by_person, fits_nothing, .. } = cell.written.clone();
+            if let Some(key) = rows.find(&self.rows[index]).filter(|_| !by_person && (label.is_some() || fits_nothing))
+            {
+                let confidence = confidence.unwrap_or(1.0) as f32;
+                labels.push((key.row, FinalLabel { answer: label, confidence, by_person, conflict: None }));
+            }
+        }
+        labels
     }
 
     /// Adds a revision, which [`Self::publish`] then writes.

@@ -2,10 +2,10 @@
 
 use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine, note_conflicts, show_runner_up};
 use crate::decisions::last_decisions;
-use crate::error::PrepareError;
 use crate::stored_run::{RowIndex, RowKey};
 use quorum_core::shell;
 use quorum_data::schema::{ItemProvenance, ItemShares};
+use quorum_store::opening::PrepareError;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::KnownLabel;
 use quorum_votes::pool::Labelled;

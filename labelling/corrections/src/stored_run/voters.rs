@@ -1,13 +1,13 @@
 //! What a run stores to know a voter again. Its settings are those of the run's configuration.
 
 use super::StoredRun;
-use crate::error::PrepareError;
 use crate::model_hash::{hash_model, hash_model_with};
 use quorum_core::config::CacheSection;
 use quorum_core::fusion::voter::Voter;
 use quorum_model::Checkpoint;
 use quorum_model::memo::Memo;
 use quorum_store::ledger::VOTER_KEYS;
+use quorum_store::opening::PrepareError;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -51,7 +51,7 @@ impl StoredRun {
         Voter::all(&self.config).unwrap_or_default()
     }
 
-    /// The key of one of its voters, unless the run is too old to have it.
+    /// The key of one of its voters, if the run has stored it.
     pub fn voter_key(&self, index: usize) -> Option<VoterKey> {
         if let Ok(Some(keys)) = self.json::<Vec<VoterKey>>(VOTER_KEYS) {
             return keys.into_iter().nth(index);
@@ -73,8 +73,12 @@ impl StoredRun {
         })
     }
 
-    /// Whether it had a voter from `source`, whatever its weights were.
+    /// The index of its voter from `source`, whatever its weights were.
+    pub fn find_voter(&self, source: &str) -> Option<usize> {
+        self.voters().iter().position(|voter| voter.source == source)
+    }
+
     pub fn had_voter(&self, source: &str) -> bool {
-        self.voters().iter().any(|voter| voter.source == source)
+        self.find_voter(source).is_some()
     }
 }

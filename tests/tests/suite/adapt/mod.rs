@@ -176,7 +176,7 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         *selected += usize::from(teacher_answer.is_trained_on());
     }
     assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
-    for (name, set) in [("keep", "pool.keep=0.3"), ("neighbours", "pool.neighbours=1")] {
+    for (name, set) in [("keep", "pool.keep=0.3"), ("neighbours", "pool.neighbours=0")] {
         assert_ne!(project.train(name, &format!("{again} --set {set}")), whole, "{set}");
         let was = pseudo_labels(&project.at("whole"));
         let now = pseudo_labels(&project.at(name));

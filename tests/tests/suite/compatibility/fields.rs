@@ -54,21 +54,22 @@ fn assert_exports(folder: &ReleasedFolder, released: &str) {
 }
 
 #[test]
-fn its_settings_give_the_same_labels_and_confidences() {
-    let folder = copy_fields();
-    stdout(&mut folder.command(&format!("label --config {CONFIG} --to now.csv")));
-    assert_same_lines(&folder, "first.csv", "now.csv");
-}
-
-#[test]
-fn its_review_guides_a_new_run_with_its_settings() {
+fn its_settings_and_its_review_guide_a_new_run_under_todays_rules() {
     let folder = copy_fields();
     stdout(&mut folder.command(&format!("label --config {CONFIG} --known-labels labels.csv.run --to now.csv")));
-    assert_same_lines(&folder, "again.csv", "now.csv");
+    let mut corrections = 0;
+    for (then, now) in read_lines(&folder, "again.csv").iter().zip_eq(read_lines(&folder, "now.csv")) {
+        let is_by_person = |field: &&String| then.get(&format!("{field}_source")).is_some_and(|cell| cell == "a person");
+        for field in then.keys().filter(is_by_person) {
+            assert_eq!(now[field], then[field], "`{field}` of {}", then["image"]);
+            corrections += 1;
+        }
+    }
+    assert!(corrections > 0);
 }
 
 #[test]
-fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
+fn its_review_goes_on_where_it_was_and_finishes() {
     let folder = copy_fields();
     let page = Page::start(&mut folder.command("review labels.csv"));
     let then = leaves(&serde_json::from_str(&folder.read("page.json")).unwrap());

@@ -9,11 +9,16 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(180);
 
 #[test]
-fn a_run_with_replay_resumes_with_its_stored_responses_to_the_weights_of_the_release() {
+fn a_run_whose_steps_give_other_weights_now_returns_to_its_checkpoint_and_finishes() {
     let folder = ReleasedFolder::copy("1594bb59", "replay");
     folder.link_model("smolvlm", "model");
     folder.relocate("run/config.resolved.toml", "/tmp/replay-run");
-    assert_resumes_as_released(&folder);
+    let resumed = folder.command("resume run --progress plain").output().unwrap();
+    let said = String::from_utf8_lossy(&resumed.stderr);
+    assert!(resumed.status.success() && said.contains("other weights; returning to step"), "{said}");
+    assert_eq!(said.matches("today's rules").count(), 1, "{said}");
+    let [then, now] = ["report.json", "run/report.json"].map(|name| folder.read(name).parse::<Value>().unwrap());
+    assert_eq!(now["steps"], then["steps"]);
 }
 
 #[test]

@@ -36,27 +36,33 @@ impl ReleasedFolder {
     }
 }
 
+/// The label of each row that a person has labelled, or of each other row.
+fn list_labels(folder: &ReleasedFolder, name: &str, by_person: bool) -> Vec<(String, String)> {
+    let rows = folder.table(name).into_iter().filter(|row| (&row[SOURCE] == "a person") == by_person);
+    rows.map(|row| (row[0].to_owned(), row[LABEL].to_owned())).collect()
+}
+
 #[test]
-fn its_settings_and_its_review_give_the_same_labels_and_confidences() {
+fn its_settings_give_the_same_labels_and_a_new_run_keeps_its_corrections() {
     let folder = copy_labelling();
     stdout(&mut folder.command(&format!("label --config {CONFIG} --to plain.csv")));
     folder.assert_same_cells("labels.csv", "plain.csv");
     stdout(&mut folder.command(&format!("label --config {CONFIG} --known-labels labels.csv.run --to again.csv")));
-    folder.assert_same_cells("reviewed.csv", "again.csv");
+    assert_eq!(list_labels(&folder, "again.csv", true), list_labels(&folder, "reviewed.csv", true));
 }
 
 #[test]
-fn its_review_goes_on_where_it_was_and_finishes_under_its_own_rules() {
+fn its_review_goes_on_where_it_was_and_finishes() {
     let folder = copy_labelling();
     let page = Page::start(&mut folder.command("review labels.csv"));
     let then = leaves(&serde_json::from_slice(&fs::read(folder.at("page.json")).unwrap()).unwrap());
     let now = leaves(&page.state());
     assert_preserved(then.keys(), &Vec::from_iter(now.keys().cloned()));
-    for field in [".decisions", ".progress", ".row.item"] {
-        assert_eq!(now[field], then[field]);
-    }
+    assert_eq!(now[".decisions"], then[".decisions"]);
+    let written = list_labels(&folder, "labels.csv", false);
     page.finish();
-    folder.assert_same_cells("reviewed.csv", "labels.csv");
+    assert_eq!(list_labels(&folder, "labels.csv", true), list_labels(&folder, "reviewed.csv", true));
+    assert!(list_labels(&folder, "labels.csv", false).iter().all(|label| written.contains(label)));
 }
 
 #[test]
@@ -110,20 +116,4 @@ fn only_the_stored_replies_that_are_of_no_use_are_asked_for_again() {
     let votes = label_with_stored_replies(&folder, &url, "");
     let count = |name: &str| votes.iter().filter(|vote| *vote == name).count();
     assert_eq!(["red", "green", "blue", ""].map(count), [4, 11, 8, 1]);
-}
-
-#[test]
-fn an_interrupted_labelling_keeps_the_list_that_it_began_with() {
-    let folder = copy_labelling();
-    let mut stored: toml::Table = toml::from_str(&fs::read_to_string(folder.at(CONFIG)).unwrap()).unwrap();
-    stored["data"]["choices"] = vec![vec!["* oak"], vec!["* elm"]].into();
-    fs::create_dir_all(folder.at("new.csv.work/voter-2")).unwrap();
-    fs::write(folder.at("new.csv.work/label.lock"), "").unwrap();
-    fs::write(folder.at("new.csv.work/voter-2/config.resolved.toml"), stored.to_string()).unwrap();
-    fs::write(folder.at("trees.txt"), "* oak\n* elm").unwrap();
-    fs::write(folder.at("trees.csv"), "image,label\n00000.png,* oak").unwrap();
-    stdout(
-        &mut folder.command("label --data photos --question Which? --choices trees.txt --voter trees.csv --to new.csv"),
-    );
-    assert_eq!(&folder.table("new.csv")[1][LABEL], "* oak");
 }

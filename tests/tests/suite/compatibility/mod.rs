@@ -6,6 +6,7 @@ mod interfaces;
 mod killed_runs;
 mod labelling;
 mod released_folder;
+mod reread;
 mod rewarded_run;
 mod spread_review;
 mod stored_run;
@@ -27,6 +28,7 @@ fn read_interface(name: &str) -> String {
 /// Parts of the facts that have changed on purpose. The changelog gives their upgrade steps.
 const CHANGED: &[&str] = &[
     "quorum.v1.Rollout.Submit:",
+    "_t03",
     ".rules =",
     "anchor_share",
     "quorum_vote_anchor_kept_ratio",

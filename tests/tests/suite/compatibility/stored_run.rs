@@ -102,18 +102,25 @@ fn it_resumes_to_the_weights_and_fields_of_the_release() {
 }
 
 #[test]
-fn it_keeps_the_data_and_answer_rules_that_it_began_with() {
+fn a_run_whose_data_reads_differently_is_shown_and_goes_on_under_todays_rules() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = copy_of("options-run", scratch.path());
+    let show = || coordinator(&["ledger"]).arg(&dir).args(["show", "1", "0"]).output().unwrap();
+    let shown = show();
+    assert!(String::from_utf8_lossy(&shown.stderr).contains("reads differently"), "{shown:?}");
+    assert!(String::from_utf8_lossy(&shown.stdout).contains("(A)"), "{shown:?}");
+
+    let resume = || coordinator(&["resume", "--workers=1"]).arg(&dir).output().unwrap();
+    let resumed = resume();
+    let said = String::from_utf8_lossy(&resumed.stderr);
+    assert!(resumed.status.success(), "{said}");
+    assert_eq!(said.matches("goes on under today's rules").count(), 1, "{said}");
+    assert!(said.contains("returns to step 0"), "{said}");
     let expected: Value = serde_json::from_str(&snapshot("options-report.json")).unwrap();
-    let report = Cluster::resume(&dir, 1).finish(LIMIT);
-    assert_eq!(report["weights_sha256"], expected["weights_sha256"].as_str().unwrap());
-    assert_eq!(report["eval"]["after"]["greedy"], expected["eval"]["after"]["greedy"].as_f64().unwrap());
-    let rescored = stdout(coordinator(&["ledger"]).arg(&dir).args(["rescore", "--json"]));
-    let facts = |json: &str| {
-        Vec::from_iter(
-            leaves(&serde_json::from_str(json).unwrap()).iter().map(|(key, value)| format!("{key} = {value}")),
-        )
-    };
-    assert_preserved(facts(&snapshot("options-rescore.json")), &facts(&rescored));
+    let report: Value = serde_json::from_slice(&fs::read(dir.join("report.json")).unwrap()).unwrap();
+    assert_eq!(report["steps"], expected["steps"]);
+
+    for later in [resume(), show()] {
+        assert!(later.status.success() && !String::from_utf8_lossy(&later.stderr).contains("today's"), "{later:?}");
+    }
 }

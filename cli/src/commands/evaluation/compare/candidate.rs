@@ -5,7 +5,6 @@ use super::options::CompareOptions;
 use crate::answers::files::digest_json;
 use crate::models::checkpoint;
 use crate::runs::scratch::make_eval_config;
-use crate::runs::stored;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
@@ -13,6 +12,7 @@ use quorum_data::Dataset;
 use quorum_preflight::prepare::known::MODEL_LABELLED;
 use quorum_preflight::prepare::training_data;
 use quorum_store::ledger::History;
+use quorum_store::opening::may_have_the_same_rows;
 use quorum_store::rundir::compared::Weights;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ impl Candidate {
 
         let moved = "if the training data has moved, give --set data.train=PATH";
         let mut data = opened.context(moved)?;
-        let is_unchanged = stored::data_digest(history).is_none_or(|seen| seen == data.shown_digest());
+        let is_unchanged = may_have_the_same_rows(history, &data);
         ensure!(is_unchanged, "{} holds other questions or images than the run had; {moved}", config.data.train);
         if by_labels && !config.data.train_labels.is_empty() {
             data.attach_labels(config.data.train_labels.as_ref()).context("data.train_labels")?;

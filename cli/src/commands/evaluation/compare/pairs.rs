@@ -10,6 +10,7 @@ use quorum_core::text::count;
 use quorum_data::schema::SchemaField;
 use quorum_data::{Record, without_images};
 use quorum_store::rundir::compared::Weights;
+use quorum_store::upgrade::identify_pair_by_position;
 use quorum_votes::comparison::{Judgement, differ};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::lists::measure_f1;
@@ -49,10 +50,10 @@ impl Pair {
         Self::from_identity(&json!([record.content(), answers]), record, answers, labelled)
     }
 
-    /// The same pair under the id, and with the sides, that earlier releases gave it in the comparison in `folder`.
+    /// The same pair under the id, and with the sides, that its position gives it in the comparison in `folder`.
     pub fn with_positional_id(&self, folder: &str) -> Self {
         let Self { record, answers, labelled, .. } = self.clone();
-        Self::from_identity(&json!([folder, record.row, answers]), record, answers, labelled)
+        Self::from_identity(&identify_pair_by_position(folder, record.row, &answers), record, answers, labelled)
     }
 
     /// Derives the id, and the side of each model, from a hash of `identity`.

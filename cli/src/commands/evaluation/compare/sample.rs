@@ -41,7 +41,7 @@ struct Plan {
     judgements: usize,
     seed: u64,
     /// Items whose place in the draw, from 0 to 1, does not follow from their content.
-    /// Missing in a plan of an earlier release, which drew by position.
+    /// Missing in a plan that was drawn by position.
     places: Option<BTreeMap<String, f64>>,
 }
 

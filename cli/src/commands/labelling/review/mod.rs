@@ -65,7 +65,7 @@ pub(crate) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
         .with_context(|| format!("cannot write to {}; review a writable copy of the run", dir.display()))?
         .with_context(|| format!("another `quorum review` is using {}; finish or stop it first", dir.display()))?;
 
-    opened.run.keep_recovered_rows()?;
+    opened.run.keep_row_keys()?;
     for note in &opened.changes() {
         notify(note);
     }

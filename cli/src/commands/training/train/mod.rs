@@ -33,6 +33,7 @@ use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
 use quorum_preflight::prepare::{
     BIASED, PrepareError, Prepared, RunRequest, configuration, is_biased, prepare, prepare_checked, schema,
 };
+use quorum_core::text::REWIND_ADVICE;
 use quorum_store::mirror::{self, Bucket, Mirror};
 use quorum_store::rundir::ENDPOINTS;
 use quorum_votes::inputs::RunInputs;
@@ -41,6 +42,7 @@ use setup::{
     place_on_devices, plan_stages,
 };
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,10 +51,22 @@ use trackers::{finish_trackers, start_trackers};
 
 pub(crate) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
     advice::check_known_labels(&options)?;
-    block_on(drive(&options))
+    let mut upgraded_run = None;
+    let ended = block_on(drive(&options, &mut upgraded_run));
+    let Some(dir) =
+        upgraded_run.filter(|_| ended.as_ref().is_err_and(|error| error.to_string().contains(REWIND_ADVICE)))
+    else {
+        return ended;
+    };
+    block_on(async {
+        let (retained, _) = rewind::take_back(&dir, false).await?;
+        logging::notify(&format!("this release gives the repeated steps other weights; returning to step {retained}"));
+        drive(&options, &mut None).await
+    })
 }
 
-async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
+/// Sets `upgraded_run` to the run's directory, if this command takes it over from another release.
+async fn drive(options: &RunOptions, upgraded_run: &mut Option<PathBuf>) -> anyhow::Result<ExitCode> {
     let request = build_request(options).await?;
     // Install the handler early, because SIGUSR1 terminates the process by default.
     let mut preemption = signal(SignalKind::user_defined1())?;
@@ -84,6 +98,7 @@ async fn drive(options: &RunOptions) -> anyhow::Result<ExitCode> {
         Some(_) => prepare_resumed(&request, config).await?,
         None => prepare_checked(None, &request, config, |inputs| check_new_run(options, inputs)).await?,
     };
+    *upgraded_run = prepared.is_upgraded.then(|| prepared.dir.path().to_owned());
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.
         advice::suggest_better_recipe(options, &request, &prepared.inputs);

@@ -111,6 +111,7 @@ impl Review {
                 spellings: row.spellings.clone(),
                 place: 0,
                 previous: None,
+                fixed: None,
             });
             distinct.push(row);
         }

@@ -19,7 +19,7 @@ use crate::fusion::Fusion;
 use crate::inputs::{NoSuchTask, RunInputs};
 use crate::lists::CastList;
 use crate::table::{Answers, NO_ANSWER, Table, spell};
-use crate::teacher_answer::TeacherAnswer;
+use crate::teacher_answer::{FinalLabel, TeacherAnswer};
 use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
 use quorum_data::schema::{InputRow, is_ambiguous};
@@ -68,6 +68,14 @@ struct Item {
     place: usize,
     /// Its predicted answer before the last call of [`Review::decide`].
     previous: Option<usize>,
+    /// Its answer and confidence, if the decisions on other items do not change them.
+    fixed: Option<FixedLabel>,
+}
+
+#[derive(Clone, Copy)]
+struct FixedLabel {
+    answer: Option<usize>,
+    confidence: f32,
 }
 
 /// A person's decision on an item, with the number of its answer.
@@ -139,6 +147,18 @@ impl Review {
         Ok(review)
     }
 
+    /// Gives rows these labels, exactly as they are spelled. Only a decision on the row itself changes one.
+    pub fn fix_labels(&mut self, labels: &HashMap<u64, FinalLabel>) {
+        for item in &mut self.items {
+            let Some(label) = labels.get(&item.row) else { continue };
+            let answer = label.answer.as_deref().map(|name| self.pools[item.pool].answers.number(name));
+            item.spellings.splice(..0, answer.zip(label.answer.clone()));
+            item.label_free = answer;
+            item.fixed = Some(FixedLabel { answer, confidence: label.confidence });
+        }
+        self.decide(&[]);
+    }
+
     /// Sets the order of the random draw, which more rows leave alone. Call it before [`Self::decide`]; a real review
     /// keeps seed 0.
     pub fn shuffle(&mut self, seed: u64) {
@@ -158,7 +178,7 @@ impl Review {
         self.drawn = 0;
         for item in &mut self.items {
             let predicted = self.pools[item.pool].spread.predictions.get(item.index_in_pool);
-            let predicted = predicted.filter(|_| !self.pools[item.pool].has_lists);
+            let predicted = predicted.filter(|_| !self.pools[item.pool].has_lists && item.fixed.is_none());
             item.previous = predicted.map_or(item.label_free, |predicted| predicted.answer);
         }
 
@@ -238,7 +258,10 @@ impl Review {
     /// What the item's label would be without a decision on it.
     fn prediction(&self, item: usize) -> Prediction {
         let item = &self.items[item];
-        let predicted = self.pools[item.pool].spread.predictions[item.index_in_pool];
+        let mut predicted = self.pools[item.pool].spread.predictions[item.index_in_pool];
+        if let Some(FixedLabel { answer, confidence }) = item.fixed {
+            predicted = Prediction { answer, confidence, ..predicted };
+        }
         if self.pools[item.pool].has_lists {
             // A list with a gap has the confidence 0, and is still the label.
             return Prediction { answer: item.label_free, ..predicted };

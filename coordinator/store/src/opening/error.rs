@@ -1,10 +1,10 @@
 //! Why a run cannot start, in the user's terms.
 
+use crate::ledger::{Contradiction, LedgerError};
+use crate::rundir::RunDirError;
 use quorum_core::config::ConfigError;
 use quorum_data::DataError;
 use quorum_model::ModelError;
-use quorum_store::ledger::{Contradiction, LedgerError};
-use quorum_store::rundir::RunDirError;
 
 /// Why a run cannot start.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! What a run stores to know a row again after files were added, removed or renamed.
 
+use crate::record::images::{joined, names};
 use quorum_data::{Dataset, Record, without_images};
-use quorum_store::record::images::{joined, names};
 use quorum_votes::known::KnownLabel;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
@@ -15,7 +15,7 @@ pub struct RowKey {
     pub id: Option<String>,
     /// The names of its images, as outputs have them.
     pub image: Option<String>,
-    /// Without image placeholders. Empty if an older run does not tell.
+    /// Without image placeholders. Empty if it is not known.
     pub question: String,
     /// The row's own options.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -86,6 +86,11 @@ impl RowIndex {
         index
     }
 
+    /// Makes `item` another name for the content of `row`, unless a row has that content.
+    pub fn add_alias(&mut self, item: &str, row: u64) {
+        self.by_item.entry(item.to_owned()).or_insert(row);
+    }
+
     /// In row order.
     pub fn keys(&self) -> impl Iterator<Item = &RowKey> {
         self.keys.values()
@@ -101,7 +106,7 @@ impl RowIndex {
     }
 
     /// The row with the content of `other`. Among exact repeats, the number and the name decide.
-    pub(crate) fn find(&self, other: &RowKey) -> Option<&RowKey> {
+    pub fn find(&self, other: &RowKey) -> Option<&RowKey> {
         let first = self.by_item(&other.item)?;
         let unmoved = self.by_row(other.row).filter(|key| key.item == first.item && key.has_names_of(other));
         let named = || self.by_row(*self.repeats.get(&(first.row, other.name()))?);
@@ -121,7 +126,7 @@ impl RowIndex {
     }
 
     /// The question that all rows ask, if there is just one.
-    pub(crate) fn sole_question(&self) -> Option<&str> {
+    pub fn sole_question(&self) -> Option<&str> {
         let first = &self.keys().next()?.question;
         (!first.is_empty() && self.keys().all(|key| key.question == *first)).then_some(first)
     }

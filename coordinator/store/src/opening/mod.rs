@@ -1,0 +1,11 @@
+//! Opens a run's data: for a model, for a resume, or only to look at the run.
+
+mod accepted;
+mod data;
+mod error;
+mod viewing;
+
+pub use accepted::{AcceptedData, store_accepted_rows};
+pub use data::{open, open_checked, open_to_look, open_within_memory};
+pub use error::PrepareError;
+pub use viewing::{ViewedRun, may_have_the_same_rows, open_for_viewing};
