@@ -1,7 +1,9 @@
 //! Child processes: one handle that signals, awaits and reaps them, and leaves none behind.
 
-pub use crate::os::dies_with_us;
+pub use crate::os::{Signal, dies_with_us};
 
+use crate::os::{send_signal, to_pid};
+use rustix::process::{WaitId, WaitIdOptions, kill_process_group, waitid};
 use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
 use std::process::{ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
@@ -63,10 +65,9 @@ impl Child {
     }
 
     /// Sends a signal to the child alone, unless it has been reaped.
-    pub fn signal(&self, signal: libc::c_int) {
-        if let (State::Unreaped(_), Ok(pid)) = (&self.state, i32::try_from(self.id)) {
-            // SAFETY: takes no pointers.
-            unsafe { libc::kill(pid, signal) };
+    pub fn signal(&self, signal: Signal) {
+        if matches!(self.state, State::Unreaped(_)) {
+            send_signal(self.id, signal);
         }
     }
 
@@ -75,7 +76,7 @@ impl Child {
         if self.leads_group && matches!(self.state, State::Unreaped(_)) {
             kill_group(self.id);
         }
-        self.signal(libc::SIGKILL);
+        self.signal(Signal::KILL);
     }
 
     /// Kills the child and waits until it has released its resources.
@@ -86,13 +87,9 @@ impl Child {
 
     /// Whether the child has exited. It is not reaped, so `kill` still reaches the rest of its group.
     pub fn has_exited(&self) -> bool {
-        // SAFETY: an all-zero record is valid, and the pointer is valid for the call.
-        let zombie = || unsafe {
-            let mut info: libc::siginfo_t = std::mem::zeroed();
-            let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-            libc::waitid(libc::P_PID, self.id, &mut info, options) == 0 && info.si_pid() != 0
-        };
-        matches!(self.state, State::Exited(_)) || zombie()
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let is_zombie = |pid| waitid(WaitId::Pid(pid), options).is_ok_and(|status| status.is_some());
+        matches!(self.state, State::Exited(_)) || to_pid(self.id).is_some_and(is_zombie)
     }
 
     /// Reaps the child if it has exited.
@@ -185,7 +182,7 @@ impl From<String> for ProgramFailure {
 /// # Errors
 /// As for [`ask`].
 pub fn ask_with_status(command: &mut Command, timeout: Duration) -> Result<String, ProgramFailure> {
-    dies_with_us(command, libc::SIGKILL);
+    dies_with_us(command, Signal::KILL);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = Child::spawn(command).map_err(|e| e.to_string())?;
     let out = child.stdout.take().map(read_in_background);
@@ -219,9 +216,8 @@ fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<String> 
 /// Kills the process group that a child leads.
 /// The child must not have been reaped, or its id may belong to another process.
 pub fn kill_group(leader: u32) {
-    if let Ok(group) = i32::try_from(leader) {
-        // SAFETY: takes no pointers.
-        unsafe { libc::kill(-group, libc::SIGKILL) };
+    if let Some(group) = to_pid(leader) {
+        _ = kill_process_group(group, Signal::KILL);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Text formatting for messages: plurals, line wrapping, error chains and durations. Pure.
 
+use comfy_table::{CellAlignment, ColumnConstraint, Table, Width, presets};
+
 /// Part of the message of every run that fails because a repeated step gave other weights.
 pub const REWIND_ADVICE: &str = "`quorum rewind RUN_DIR` takes back the steps behind the checkpoint";
 
@@ -73,16 +75,39 @@ pub fn progress(done: u64, all: u64, seconds: f64) -> String {
     format!("{done} of {all}, {left} left, {}", row_rate(done as f64, seconds))
 }
 
-/// The lines of a table, with its first column on the left and the others on the right.
+/// How a column of a table is aligned, with its least width.
+#[derive(Clone, Copy)]
+pub enum Column {
+    Left(u16),
+    Right(u16),
+}
+
+/// The lines of a table without borders, whose columns are `gap` spaces apart. The last of `columns` stands for any
+/// further ones too.
+pub fn format_table(columns: &[Column], gap: u16, rows: &[impl AsRef<[String]>]) -> Vec<String> {
+    let mut table = Table::new();
+    table.load_preset(presets::NOTHING).add_rows(rows.iter().map(|row| row.as_ref()));
+    for (index, column) in table.column_iter_mut().enumerate() {
+        let (alignment, width) = match columns.get(index).or(columns.last()) {
+            Some(&Column::Right(width)) => (CellAlignment::Right, width),
+            Some(&Column::Left(width)) => (CellAlignment::Left, width),
+            None => (CellAlignment::Left, 0),
+        };
+        let gap = if index == 0 { 0 } else { gap };
+        column.set_padding((gap, 0)).set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(width + gap)));
+        column.set_cell_alignment(alignment);
+    }
+    table.lines().map(|line| line.trim_end().to_owned()).collect()
+}
+
+/// As [`format_table`], with the first column on the left and the others on the right.
 pub fn align_columns(rows: &[Vec<String>]) -> Vec<String> {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let measure = |at: usize| rows.iter().filter_map(|row| Some(row.get(at)?.chars().count())).max().unwrap_or(0);
-    let widths = Vec::from_iter((0..columns).map(measure));
-    let pad = |(at, cell): (usize, &String)| match at {
-        0 => format!("{cell:<0$}", widths[at]),
-        _ => format!("  {cell:>0$}", widths[at]),
-    };
-    rows.iter().map(|row| row.iter().enumerate().map(pad).collect()).collect()
+    format_table(&[Column::Left(0), Column::Right(0)], 2, rows)
+}
+
+/// Appends the lines of [`format_table`] to a text.
+pub fn write_table(text: &mut String, columns: &[Column], gap: u16, rows: &[impl AsRef<[String]>]) {
+    text.extend(format_table(columns, gap, rows).into_iter().map(|line| line + "\n"));
 }
 
 #[cfg(test)]

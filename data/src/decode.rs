@@ -1,10 +1,6 @@
 //! Encoded bytes to RGB, under limits that are checked before anything is allocated; they bound the work too, and no
 //! clock decides, so that every machine refuses the same images. The result matches Pillow with transformers: 16-bit
-//! grey clipped at 255, the high byte of other 16-bit samples, alpha composited on white, EXIF or XMP orientation
-//! applied.
-
-mod orientation;
-mod png;
+//! grey clipped at 255, the high byte of other 16-bit samples, alpha composited on white, EXIF orientation applied.
 
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageFormat, ImageReader, RgbImage};
@@ -75,10 +71,10 @@ const NEARLY_WHITE: u8 = 240;
 /// As [`decode`], and what the image lost.
 pub(crate) fn decode_noting(bytes: &[u8], limits: &Limits) -> Result<(RgbImage, Option<Loss>), DecodeError> {
     guarded(|| {
-        few_enough(bytes, limits)?;
-        let usable = png::usable(bytes);
-        let mut picture = DynamicImage::from_decoder(open(&usable, limits)?).map_err(unreadable)?;
-        picture.apply_orientation(orientation::read(bytes));
+        let mut decoder = open(bytes, limits)?;
+        let orientation = read_orientation(&mut decoder);
+        let mut picture = DynamicImage::from_decoder(decoder).map_err(unreadable)?;
+        picture.apply_orientation(orientation);
         let clipped = picture.as_luma16().is_some_and(|p| p.as_raw().iter().any(|v| *v > 255));
         let may_vanish = picture.color().has_alpha() && is_white_on_transparent(&picture);
         let loss = clipped.then_some(Loss::ClippedGrey).or(may_vanish.then_some(Loss::BlankOnWhite));
@@ -107,12 +103,18 @@ pub fn check_header(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
 pub fn dimensions(bytes: &[u8], limits: &Limits) -> Result<(u32, u32), DecodeError> {
     use Orientation::{Rotate90, Rotate90FlipH, Rotate270, Rotate270FlipH};
     guarded(|| {
-        let (width, height) = open(bytes, limits)?.dimensions();
-        match orientation::read(bytes) {
+        let mut decoder = open(bytes, limits)?;
+        let (width, height) = decoder.dimensions();
+        match read_orientation(&mut decoder) {
             Rotate90 | Rotate270 | Rotate90FlipH | Rotate270FlipH => Ok((height, width)),
             _ => Ok((width, height)),
         }
     })
+}
+
+/// Damaged metadata counts as upright.
+fn read_orientation(decoder: &mut impl ImageDecoder) -> Orientation {
+    decoder.orientation().unwrap_or(Orientation::NoTransforms)
 }
 
 /// A decoder that panics has met a damaged image.

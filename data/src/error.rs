@@ -24,15 +24,13 @@ pub enum DataError {
          with zstd, snappy, gzip or none"
     )]
     Codec { path: PathBuf, column: String, codec: String },
-    #[error("data set {path}: column `{column}` is {found}, but {wanted} is needed; set data.{role}_column")]
-    ColumnType { path: PathBuf, column: String, found: String, wanted: &'static str, role: &'static str },
     #[error("data set {path}: {what}; {hint}")]
     UnknownKind { path: PathBuf, what: String, hint: String },
     #[error(
-        "data set {path}: is one JSON object, but a list of objects or one object per line is needed; jq -c \
-         '{filter}' OLD.json > NEW.jsonl makes lines of it"
+        "data set {path}: is one JSON object, but a list of objects or one object per line is needed; if it \
+         holds such a list, save that alone"
     )]
-    OneObject { path: PathBuf, filter: String },
+    OneObject { path: PathBuf },
     #[error("data set {path}: column `{column}` appears twice in the first row; rename one")]
     TwoColumns { path: PathBuf, column: String },
     #[error(

@@ -1,16 +1,16 @@
 //! Plain tables as parquet: columns of numbers and texts, written portion by portion so that a long one is never held
 //! whole.
 
-mod nested;
-
 use crate::error::DataError;
 use crate::schema::{ColumnShape, ColumnType};
-use parquet::basic::{Compression, LogicalType, Repetition, Type as PhysicalType, ZstdLevel};
-use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
+use arrow_array::{ArrayRef, BooleanArray, Float64Array, Int64Array, ListArray, RecordBatch, StringArray, StructArray};
+use arrow_buffer::{NullBuffer, OffsetBuffer};
+use arrow_schema::{ArrowError, Field};
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::basic::{Compression, ZstdLevel};
 use parquet::errors::ParquetError;
-use parquet::file::properties::WriterProperties;
-use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
-use parquet::schema::types::{Type, TypePtr};
+use parquet::file::properties::{WriterProperties, WriterPropertiesBuilder};
 use serde_json::Value;
 use std::fs::File;
 use std::io::Write;
@@ -26,12 +26,6 @@ pub enum Cells {
     Truth(Vec<Option<bool>>),
     /// Objects or lists.
     Nested(ColumnShape, Vec<Value>),
-}
-
-/// For each value of a column inside another, the levels of the path that leads to it.
-struct Levels {
-    definitions: Vec<i16>,
-    repetitions: Vec<i16>,
 }
 
 impl Cells {
@@ -52,50 +46,89 @@ impl Cells {
         }
     }
 
-    /// Its entry in a parquet schema.
-    ///
-    /// # Errors
-    /// Parquet refuses the name.
-    pub fn declare(&self, name: &str) -> Result<TypePtr, ParquetError> {
-        let physical = match self {
-            Self::Whole(_) => PhysicalType::INT64,
-            Self::Real(_) => PhysicalType::DOUBLE,
-            Self::Text(_) => PhysicalType::BYTE_ARRAY,
-            Self::Truth(_) => PhysicalType::BOOLEAN,
-            Self::Nested(shape, _) => return nested::declare(shape, name),
-        };
-        let logical = matches!(self, Self::Text(_)).then_some(LogicalType::String);
-        let builder = Type::primitive_type_builder(name, physical).with_repetition(Repetition::OPTIONAL);
-        builder.with_logical_type(logical).build().map(Arc::new)
+    fn to_array(&self) -> Result<ArrayRef, ArrowError> {
+        Ok(match self {
+            Self::Whole(values) => Arc::new(Int64Array::from_iter(values)),
+            Self::Real(values) => Arc::new(Float64Array::from_iter(values)),
+            Self::Text(values) => Arc::new(StringArray::from_iter(values)),
+            Self::Truth(values) => Arc::new(BooleanArray::from_iter(values)),
+            Self::Nested(shape, values) => build_array(shape, &Vec::from_iter(values))?,
+        })
     }
+}
 
-    /// Writes the values as the group's next column.
-    ///
-    /// # Errors
-    /// That column has another type, or cannot be written.
-    pub fn write_to<W: Write + Send>(&self, group: &mut SerializedRowGroupWriter<'_, W>) -> Result<(), ParquetError> {
-        self.write_at(None, group)
-    }
-
-    fn write_at<W: Write + Send>(
-        &self,
-        outer: Option<&Levels>,
-        group: &mut SerializedRowGroupWriter<'_, W>,
-    ) -> Result<(), ParquetError> {
-        match self {
-            Self::Nested(shape, rows) => nested::write(shape, rows, group),
-            Self::Whole(values) => column::<Int64Type, _, _>(group, outer, values, |v| *v),
-            Self::Real(values) => column::<DoubleType, _, _>(group, outer, values, |v| *v),
-            Self::Text(values) => column::<ByteArrayType, _, _>(group, outer, values, |v| ByteArray::from(&**v)),
-            Self::Truth(values) => column::<BoolType, _, _>(group, outer, values, |v| *v),
+fn build_array(shape: &ColumnShape, values: &[&Value]) -> Result<ArrayRef, ArrowError> {
+    let nulls = Some(NullBuffer::from_iter(values.iter().map(|value| !value.is_null())));
+    match shape {
+        ColumnShape::Plain(column_type) => Cells::from_json(*column_type, values.iter().copied()).to_array(),
+        ColumnShape::Object(members) => {
+            let mut fields = Vec::new();
+            let mut arrays = Vec::new();
+            for (key, inner) in members {
+                let array = build_array(inner, &Vec::from_iter(values.iter().map(|value| &value[key])))?;
+                fields.push(Field::new(key, array.data_type().clone(), true));
+                arrays.push(array);
+            }
+            Ok(Arc::new(StructArray::try_new(fields.into(), arrays, nulls)?))
+        }
+        ColumnShape::List(item) => {
+            let lists = Vec::from_iter(values.iter().map(|value| value.as_array().map_or(&[][..], Vec::as_slice)));
+            let items = build_array(item, &Vec::from_iter(lists.iter().copied().flatten()))?;
+            build_list(items, lists.iter().map(|list| list.len()), nulls)
         }
     }
+}
+
+/// Lists of these `lengths`, which hold the `items` in order.
+pub(crate) fn build_list(
+    items: ArrayRef,
+    lengths: impl Iterator<Item = usize>,
+    nulls: Option<NullBuffer>,
+) -> Result<ArrayRef, ArrowError> {
+    let item = Field::new("element", items.data_type().clone(), true);
+    Ok(Arc::new(ListArray::try_new(item.into(), OffsetBuffer::from_lengths(lengths), items, nulls)?))
+}
+
+fn build_batch(columns: &[(&str, Cells)]) -> Result<RecordBatch, ArrowError> {
+    let arrays = columns.iter().map(|(name, cells)| Ok((*name, cells.to_array()?, true)));
+    RecordBatch::try_from_iter_with_nullable(arrays.collect::<Result<Vec<_>, ArrowError>>()?)
+}
+
+/// Begins a file with the columns of `batch`. A row group ends only where the writer is flushed.
+pub(crate) fn begin_file<W: Write + Send>(
+    file: W,
+    batch: &RecordBatch,
+    properties: WriterPropertiesBuilder,
+) -> Result<ArrowWriter<W>, ParquetError> {
+    let properties = properties.set_created_by("quorum".to_owned()).set_max_row_group_row_count(None).build();
+    let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
+    ArrowWriter::try_new_with_options(file, batch.schema(), options.with_schema_root("schema".to_owned()))
+}
+
+fn begin_table<W: Write + Send>(file: W, columns: &[(&str, Cells)]) -> Result<ArrowWriter<W>, ParquetError> {
+    let properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+    begin_file(file, &build_batch(columns)?, properties)
+}
+
+fn write_group<W: Write + Send>(writer: &mut ArrowWriter<W>, columns: &[(&str, Cells)]) -> Result<(), ParquetError> {
+    writer.write(&build_batch(columns)?)?;
+    writer.flush()
+}
+
+/// A file in memory with these columns, which are in one row group unless they are empty.
+///
+/// # Errors
+/// There are no columns, or their lengths differ.
+pub fn encode(columns: &[(&str, Cells)]) -> Result<Vec<u8>, ParquetError> {
+    let mut writer = begin_table(Vec::new(), columns)?;
+    write_group(&mut writer, columns)?;
+    writer.into_inner()
 }
 
 /// A file that is being written; unfinished, it cannot be read.
 pub struct Table {
     path: PathBuf,
-    writer: SerializedFileWriter<File>,
+    writer: ArrowWriter<File>,
 }
 
 impl Table {
@@ -104,15 +137,8 @@ impl Table {
     /// # Errors
     /// `DataError::Write` names the file and the reason, here and below.
     pub fn create(path: &Path, columns: &[(&str, Cells)]) -> Result<Self, DataError> {
-        let begun = || -> Result<SerializedFileWriter<File>, ParquetError> {
-            let fields = columns.iter().map(|(name, cells)| cells.declare(name)).collect::<Result<_, _>>()?;
-            let schema = Type::group_type_builder("schema").with_fields(fields).build()?;
-            let properties = WriterProperties::builder()
-                .set_created_by("quorum".to_owned())
-                .set_compression(Compression::ZSTD(ZstdLevel::default()));
-            SerializedFileWriter::new(File::create(path)?, Arc::new(schema), Arc::new(properties.build()))
-        };
-        let writer = begun().map_err(|e| failed(path, &e))?;
+        let file = File::create(path).map_err(|e| failed(path, &e.into()))?;
+        let writer = begin_table(file, columns).map_err(|e| failed(path, &e))?;
         Ok(Self { path: path.to_path_buf(), writer })
     }
 
@@ -121,14 +147,7 @@ impl Table {
     /// # Errors
     /// As for `create`.
     pub fn write(&mut self, columns: &[(&str, Cells)]) -> Result<(), DataError> {
-        let mut written = || -> Result<(), ParquetError> {
-            let mut group = self.writer.next_row_group()?;
-            for (_, cells) in columns {
-                cells.write_to(&mut group)?;
-            }
-            group.close().map(drop)
-        };
-        written().map_err(|e| failed(&self.path, &e))
+        write_group(&mut self.writer, columns).map_err(|e| failed(&self.path, &e))
     }
 
     /// Ends the file.
@@ -142,20 +161,6 @@ impl Table {
 
 fn failed(path: &Path, error: &ParquetError) -> DataError {
     DataError::Write { path: path.to_path_buf(), reason: error.to_string() }
-}
-
-fn column<T: DataType, V, W: Write + Send>(
-    group: &mut SerializedRowGroupWriter<'_, W>,
-    outer: Option<&Levels>,
-    values: &[Option<V>],
-    of: impl Fn(&V) -> T::T,
-) -> Result<(), ParquetError> {
-    let there: Vec<T::T> = values.iter().flatten().map(of).collect();
-    let level_at = |at: usize| outer.map_or(0, |outer| outer.definitions[at]) + i16::from(values[at].is_some());
-    let levels = Vec::from_iter((0..values.len()).map(level_at));
-    let mut column = group.next_column()?.ok_or_else(|| ParquetError::General("it has fewer columns".into()))?;
-    column.typed::<T>().write_batch(&there, Some(&levels), outer.map(|outer| &outer.repetitions[..]))?;
-    column.close()
 }
 
 #[cfg(test)]

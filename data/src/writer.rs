@@ -4,12 +4,13 @@
 use crate::dataset::{PREFILL, SHOWN_CHOICES};
 use crate::error::DataError;
 use crate::record::Record;
+use crate::table::{begin_file, build_list};
+use arrow_array::{ArrayRef, BinaryArray, RecordBatch, StringArray, StructArray};
+use arrow_schema::{DataType, Field};
 use parquet::basic::{Compression, ZstdLevel};
-use parquet::data_type::{ByteArray, ByteArrayType, DataType};
+use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
-use parquet::schema::parser::parse_message_type;
+use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 use parquet::schema::types::ColumnPath;
 use std::fs::File;
 use std::path::Path;
@@ -49,17 +50,11 @@ fn write(file: File, records: &[Record]) -> parquet::errors::Result<()> {
         .into_iter()
         .filter(|(name, get)| *name == "problem" || records.iter().any(|r| get(r).is_some()))
         .collect();
-    let schema = Arc::new(parse_message_type(&schema_text(&texts))?);
-    let mut writer = SerializedFileWriter::new(file, schema, Arc::new(properties(&texts)?))?;
+    let mut writer = begin_file(file, &build_batch(&texts, &[])?, properties(&texts)?)?;
     let mut rest = records;
     while let Some(rows) = rest.split_off(..group_length(rest)).filter(|rows| !rows.is_empty()) {
-        let mut group = writer.next_row_group()?;
-        for (_, get) in &texts {
-            write_text(&mut group, rows, *get)?;
-        }
-        write_images(&mut group, rows, |image| Ok(Some(image.load()?.to_vec())))?;
-        write_images(&mut group, rows, |image| Ok(image.path.clone().map(String::into_bytes)))?;
-        group.close()?;
+        writer.write(&build_batch(&texts, rows)?)?;
+        writer.flush()?;
     }
     writer.close().map(|_| ())
 }
@@ -74,26 +69,31 @@ fn group_length(records: &[Record]) -> usize {
     records.iter().take(ROW_GROUP).take_while(fits).count()
 }
 
-fn schema_text(texts: &[TextColumn]) -> String {
-    let texts: String = texts.iter().map(|(name, _)| format!("  optional binary {name} (STRING);\n")).collect();
-    format!(
-        "message schema {{\n{texts}  optional group images (LIST) {{\n    repeated group list {{\n      optional \
-         group element {{\n        optional binary bytes;\n        optional binary path (STRING);\n      }}\n    }}\n  \
-         }}\n}}"
-    )
+fn build_batch(texts: &[TextColumn], rows: &[Record]) -> parquet::errors::Result<RecordBatch> {
+    let mut columns: Vec<(&str, ArrayRef, bool)> = Vec::new();
+    for (name, get) in texts {
+        columns.push((name, Arc::new(StringArray::from_iter(rows.iter().map(get))), true));
+    }
+
+    let images = Vec::from_iter(rows.iter().flat_map(|row| &row.images));
+    let bytes: Result<Vec<_>, DataError> = images.iter().map(|image| image.load()).collect();
+    let bytes = BinaryArray::from_iter_values(bytes.map_err(|error| ParquetError::External(error.into()))?);
+    let paths = StringArray::from_iter(images.iter().map(|image| image.path.as_deref()));
+    let fields = vec![Field::new("bytes", DataType::Binary, true), Field::new("path", DataType::Utf8, true)];
+    let images = StructArray::try_new(fields.into(), vec![Arc::new(bytes), Arc::new(paths)], None)?;
+    columns.push(("images", build_list(Arc::new(images), rows.iter().map(|row| row.images.len()), None)?, true));
+    Ok(RecordBatch::try_from_iter_with_nullable(columns)?)
 }
 
 /// zstd, because thousands of small PNG files share their headers; dictionaries only where values repeat.
-fn properties(texts: &[TextColumn]) -> parquet::errors::Result<WriterProperties> {
+fn properties(texts: &[TextColumn]) -> parquet::errors::Result<WriterPropertiesBuilder> {
     let level = ZstdLevel::try_new(19)?;
     let bytes = ColumnPath::from(vec!["images".to_string(), "list".into(), "element".into(), "bytes".into()]);
     Ok(WriterProperties::builder()
-        .set_created_by("quorum".to_string())
         .set_compression(Compression::ZSTD(level))
         .set_statistics_enabled(EnabledStatistics::None)
         .set_column_dictionary_enabled(bytes, false)
-        .set_key_value_metadata(Some(vec![KeyValue::new("huggingface".to_string(), features(texts))]))
-        .build())
+        .set_key_value_metadata(Some(vec![KeyValue::new("huggingface".to_string(), features(texts))])))
 }
 
 /// The footer entry by which `datasets` knows that `images` are images.
@@ -104,55 +104,4 @@ fn features(texts: &[TextColumn]) -> String {
     }
     features.insert("images".to_string(), serde_json::json!([{"_type": "Image"}]));
     serde_json::json!({"info": {"features": features}}).to_string()
-}
-
-pub(crate) type GroupWriter<'a> = SerializedRowGroupWriter<'a, File>;
-
-fn write_text(
-    group: &mut GroupWriter<'_>,
-    rows: &[Record],
-    get: fn(&Record) -> Option<String>,
-) -> parquet::errors::Result<()> {
-    let values: Vec<ByteArray> = rows.iter().filter_map(get).map(|text| text.into_bytes().into()).collect();
-    let levels: Vec<i16> = rows.iter().map(|r| i16::from(get(r).is_some())).collect();
-    write_column::<ByteArrayType>(group, &values, &levels, None)
-}
-
-/// One leaf of the image list. Definition levels: 1 = empty list, 3 = element without this leaf, 4 = value.
-/// Repetition: 0 opens a row, 1 continues it.
-fn write_images(
-    group: &mut GroupWriter<'_>,
-    rows: &[Record],
-    get: impl Fn(&crate::record::ImageBytes) -> Result<Option<Vec<u8>>, DataError>,
-) -> parquet::errors::Result<()> {
-    let mut values = Vec::new();
-    let mut definition = Vec::new();
-    let mut repetition = Vec::new();
-    for row in rows {
-        if row.images.is_empty() {
-            definition.push(1);
-            repetition.push(0);
-        }
-        for (i, image) in row.images.iter().enumerate() {
-            repetition.push(i16::from(i > 0));
-            let value = get(image).map_err(|e| parquet::errors::ParquetError::External(e.into()))?;
-            definition.push(3 + i16::from(value.is_some()));
-            values.extend(value.map(ByteArray::from));
-        }
-    }
-    write_column::<ByteArrayType>(group, &values, &definition, Some(&repetition))
-}
-
-/// The next leaf of a row group.
-pub(crate) fn write_column<T: DataType>(
-    group: &mut GroupWriter<'_>,
-    values: &[T::T],
-    definition: &[i16],
-    repetition: Option<&[i16]>,
-) -> parquet::errors::Result<()> {
-    if let Some(mut column) = group.next_column()? {
-        column.typed::<T>().write_batch(values, Some(definition), repetition)?;
-        column.close()?;
-    }
-    Ok(())
 }

@@ -136,8 +136,7 @@ fn provide(asset: &Asset, cache: &CacheSection) -> Option<PathBuf> {
 }
 
 pub(crate) fn private_temp_dir() -> io::Result<PathBuf> {
-    // SAFETY: geteuid(2) takes no arguments and cannot fail.
-    let user = unsafe { libc::geteuid() };
+    let user = quorum_cluster::os::user_id();
     let dir = std::env::temp_dir().join(format!("quorum-cache-{user}"));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
     if dir.symlink_metadata()?.uid() != user {

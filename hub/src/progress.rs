@@ -1,6 +1,7 @@
 //! The progress of a download: what has arrived, and the line that shows it.
 
 use quorum_cluster::logging;
+use quorum_core::progress::{ProgressBar, make_style, start_bar, throttle};
 use quorum_core::text::duration;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,8 +9,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// Time between two lines where there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
-/// Characters of the bar.
-const WIDTH: u64 = 20;
 
 /// Shared by the downloads and the loop that watches them.
 #[derive(Default)]
@@ -52,18 +51,6 @@ impl Seen {
     pub fn amount(&self) -> String {
         format!("{:.0} of {:.0} MB", self.bytes() as f64 / 1e6, self.total.unwrap_or(0) as f64 / 1e6)
     }
-
-    /// `None` while there is nothing to download.
-    fn line(&self, name: &str, seconds: f64) -> Option<String> {
-        let filled = self.bytes().saturating_mul(WIDTH).checked_div(self.total?)?;
-        let bar: String = (0..WIDTH).map(|i| if i < filled { '#' } else { '-' }).collect();
-        let rate = self.bytes() as f64 / seconds;
-        let left = self.total?.saturating_sub(self.bytes()) as f64;
-        let pace =
-            (seconds >= 1.0 && rate > 0.0).then(|| format!(", {:.1} MB/s, {} left", rate / 1e6, duration(left / rate)));
-        let action = if self.awaited.is_empty() { "downloading" } else { "waiting for another process's download" };
-        Some(format!("{action} [{bar}] {}{}: {name}", self.amount(), pace.unwrap_or_default()))
-    }
 }
 
 impl Progress {
@@ -89,52 +76,47 @@ impl Progress {
 /// A bar on a terminal, which is removed on drop; elsewhere an occasional line.
 #[derive(Default)]
 pub(super) struct Bar {
-    began: Option<Instant>,
-    drawn: bool,
-    last_line: Option<Instant>,
-    /// A line has said that another process is waited for. It is not held back, since no further one may follow.
-    told_of_wait: bool,
+    bar: Option<ProgressBar>,
+    /// Whether it says that another process is waited for.
+    is_waiting: bool,
 }
 
 impl Bar {
     pub fn show(&mut self, name: &str, seen: &Seen) {
-        let seconds = self.began.get_or_insert_with(Instant::now).elapsed().as_secs_f64();
-        let Some(line) = seen.line(name, seconds) else { return };
-        let begins_to_wait = !seen.awaited.is_empty() && !self.told_of_wait;
-        self.told_of_wait |= begins_to_wait;
-        let terminal = console::Term::stderr();
-        if terminal.is_term() && !logging::is_json() {
-            logging::foot(&console::truncate_str(&line, usize::from(terminal.size().1).saturating_sub(1), ""));
-            self.drawn = true;
-        } else if begins_to_wait || self.last_line.is_none_or(|at| at.elapsed() >= LINE_INTERVAL) {
-            logging::notify(&line);
-            self.last_line = Some(Instant::now());
-        }
+        let Some(total) = seen.total.filter(|total| *total > 0) else { return };
+        let is_waiting = !seen.awaited.is_empty();
+        // A new bar's first line is not held back.
+        self.bar.take_if(|_| is_waiting != self.is_waiting);
+        self.is_waiting = is_waiting;
+        let action = if is_waiting { "waiting for another process's download" } else { "downloading" };
+        let bar = self.bar.get_or_insert_with(|| {
+            let style =
+                make_style(&format!("{action} [{{bar:20}}] {{msg}}, {{megabyte_rate}}, {{left}} left: {{prefix}}"));
+            let bar = start_download_bar().with_style(style.progress_chars("#-")).with_prefix(name.to_owned());
+            bar.with_position(seen.bytes()).with_message(seen.amount())
+        });
+        bar.update(|state| {
+            state.set_len(total);
+            state.set_pos(seen.bytes());
+        });
+        bar.set_message(seen.amount());
     }
+}
+
+fn start_download_bar() -> ProgressBar {
+    let terminal = console::Term::stderr();
+    if !terminal.is_term() || logging::is_json() {
+        return start_bar(throttle(Duration::ZERO, LINE_INTERVAL, logging::notify));
+    }
+    start_bar(move |line| {
+        logging::foot(&console::truncate_str(line, usize::from(terminal.size().1).saturating_sub(1), ""))
+    })
 }
 
 impl Drop for Bar {
     fn drop(&mut self) {
-        if self.drawn {
-            logging::foot("");
+        if self.bar.take().is_some() {
             logging::flush();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_bar_shows_the_share_that_has_arrived() {
-        let line = |total| Seen { total, finished: 125_000_000, ..Seen::default() }.line("a/b", 10.0);
-        assert_eq!(
-            line(Some(500_000_000)).unwrap(),
-            "downloading [#####---------------] 125 of 500 MB, 12.5 MB/s, 30 s left: a/b"
-        );
-        assert_eq!((line(None), line(Some(0))), (None, None));
-        let waiting = Seen { total: Some(1), awaited: [("file".into(), None)].into(), ..Seen::default() };
-        assert!(waiting.line("a/b", 0.0).unwrap().starts_with("waiting for another process's download [-"));
     }
 }

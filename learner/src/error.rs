@@ -1,8 +1,8 @@
 //! The learner's errors.
 
-use quorum_core::text::REWIND_ADVICE;
 use crate::collective::CollectiveError;
 use quorum_cluster::member::ClientError;
+use quorum_core::text::REWIND_ADVICE;
 use quorum_core::text::count;
 use quorum_engine::EngineError;
 use quorum_model::ModelError;

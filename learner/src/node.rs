@@ -5,6 +5,7 @@ use crate::options::Options;
 use anyhow::{Context, ensure};
 use clap::CommandFactory;
 use quorum_cluster::member::StopSignals;
+use quorum_cluster::os::Signal;
 use quorum_cluster::process::{Child, dies_with_us, poll_for};
 use quorum_engine::LOCAL_RANK;
 use std::ffi::OsString;
@@ -60,7 +61,7 @@ fn has_numbered_gpu(command_line: &[OsString]) -> bool {
 fn spawn_rank(command_line: &[OsString], local_rank: u32) -> std::io::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(command_line.iter().skip(1)).env(LOCAL_RANK, local_rank.to_string());
-    dies_with_us(&mut command, libc::SIGKILL);
+    dies_with_us(&mut command, Signal::KILL);
     Child::spawn(&mut command)
 }
 
@@ -77,7 +78,7 @@ async fn supervise(children: &mut [Child], stop: &mut StopSignals) {
 /// Asks the ranks to exit, and kills those that do not.
 fn stop_ranks(children: &mut [Child]) {
     for child in children.iter() {
-        child.signal(libc::SIGTERM);
+        child.signal(Signal::TERM);
     }
     poll_for(EXIT_TIMEOUT, || have_all_exited(children).then_some(()));
     for child in children {

@@ -77,7 +77,8 @@ impl TextTokenizer {
             inner.get_added_tokens_decoder().into_iter().filter(|(_, t)| t.special).collect();
         specials.sort_by_key(|(id, _)| *id);
         // Until a template shows which special tokens are markup, none is sampled.
-        let special_ids = specials.iter().map(|(id, _)| *id).filter(|id| (*id as usize) < vocab_size && !stop.contains(id));
+        let special_ids =
+            specials.iter().map(|(id, _)| *id).filter(|id| (*id as usize) < vocab_size && !stop.contains(id));
         let forbidden = BTreeSet::from_iter(special_ids.chain(forbidden_by_role.iter().copied()));
         let notes = beyond(&inner, vocab_size);
         let inner = Arc::new(inner);

@@ -83,7 +83,7 @@ fn locate_columns(cells: &[String], columns: &[&[&str]]) -> Option<Vec<usize>> {
 pub(crate) fn read<const N: usize>(bytes: &[u8], columns: [&[&str]; N]) -> anyhow::Result<Vec<(usize, [String; N])>> {
     ensure!(!bytes.starts_with(ZIP), "this workbook cannot be read; save it as CSV");
     let is_header = |cells: &[String]| locate_columns(cells, &columns).is_some();
-    let expected = CsvExpectation { is_header: &is_header, header_rows: usize::MAX, reads_windows_1252: false };
+    let expected = CsvExpectation { is_header: &is_header, header_rows: usize::MAX, guesses_code_page: false };
     let Some(file) = SavedCsv::read(bytes, &expected) else {
         let names = columns.map(|names| format!("`{}`", names[0])).join(" and ");
         bail!(

@@ -15,7 +15,7 @@ pub struct SchemaFile {
 
 impl SchemaFile {
     pub(super) fn read(file: &Path, locale: Option<&str>) -> anyhow::Result<Self> {
-        let text = std::fs::read_to_string(file).context("cannot read it as UTF-8 text")?;
+        let text = quorum_core::encoding::read_text(file).context("cannot read it")?;
         let compact = Schema::compact(&text).map_err(anyhow::Error::msg)?;
         let data = DataSection {
             schema: compact.clone(),

@@ -8,6 +8,7 @@ use crate::show::Style;
 use anyhow::{Context, bail};
 use clap::ValueEnum;
 use quorum_cluster::member::StopSignals;
+use quorum_cluster::os::Signal;
 use quorum_cluster::process::{Child, dies_with_us, poll_for};
 use quorum_core::RunConfig;
 use quorum_core::text::count;
@@ -74,7 +75,7 @@ impl Subruns {
         crate::options::typed_words::pass_to_child(&mut command);
         super::join_lines::pass_to_child(&mut command);
         quorum_cluster::gpus::pass_to_child(&mut command);
-        dies_with_us(&mut command, libc::SIGTERM);
+        dies_with_us(&mut command, Signal::TERM);
         Ok(command)
     }
 
@@ -177,7 +178,7 @@ pub(crate) fn run_forwarding_signals(command: &mut Command) -> anyhow::Result<()
         let mut stop = StopSignals::watch()?;
         let mut child = Child::spawn(command).context(CANNOT_START)?;
         // The first stop signal asks the child to end, and the second kills it.
-        let mut signal = libc::SIGTERM;
+        let mut signal = Signal::TERM;
         // Every wait of the run itself has a deadline.
         loop {
             if let Some(status) = child.status() {
@@ -185,7 +186,7 @@ pub(crate) fn run_forwarding_signals(command: &mut Command) -> anyhow::Result<()
             }
             if tokio::time::timeout(POLL_INTERVAL, stop.next()).await.is_ok() {
                 child.signal(signal);
-                signal = libc::SIGKILL;
+                signal = Signal::KILL;
             }
         }
     })

@@ -1,6 +1,7 @@
 //! Text that fits the terminal width: a progress bar followed by metrics, and word wrapping.
 
 use console::{Term, measure_text_width, truncate_str};
+use quorum_core::progress::{make_style, start_bar};
 
 /// Fallback width if the output is not a terminal or its size is unknown.
 const DEFAULT_WIDTH: u16 = 80;
@@ -32,10 +33,14 @@ pub(super) fn render_bar(head: &str, done: u64, all: u64, parts: &[String], widt
 }
 
 fn render_strokes(done: u64, all: u64, width: usize) -> String {
-    let all = all.max(1);
-    let scaled = done.min(all).saturating_mul(width as u64) / all;
-    let full = usize::try_from(scaled).unwrap_or(width).min(width);
-    format!("{}{}", "━".repeat(full), "╌".repeat(width - full))
+    let (sender, frames) = std::sync::mpsc::sync_channel(1);
+    let style = make_style(&format!("{{bar:{width}}}")).progress_chars("━╌");
+    let bar = start_bar(move |strokes| _ = sender.try_send(strokes.to_owned())).with_style(style);
+    bar.update(|state| {
+        state.set_len(all.max(1));
+        state.set_pos(done);
+    });
+    frames.try_recv().unwrap_or_default()
 }
 
 /// Wraps `text` at `width` columns without splitting words. Continuation lines are indented.

@@ -221,11 +221,11 @@ fn a_report_needs_neither_the_data_nor_a_writable_directory() {
     assert!(out.status.success(), "{stderr}");
     assert!(stderr.contains("gone.parquet") && stderr.contains("--data"), "{stderr}");
     assert!(std::fs::read_to_string(&to).unwrap().contains("images are not shown"));
-    // A different data set is not shown next to the run's votes.
+    // Another data set lends the run's rows none of its images.
     let out = report(&["--data", repository().join("assets/data/test.parquet").to_str().unwrap()]);
     let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
     assert!(out.status.success(), "{stderr}");
-    assert!(stderr.contains("holds other questions or images"), "{stderr}");
+    assert!(!std::fs::read_to_string(&to).unwrap().contains("data:image/png;base64"));
     // Commits that are only in the write-ahead log are not silently left out.
     std::fs::write(run.join("ledger.db-wal"), "x").unwrap();
     let out = report(&[]);

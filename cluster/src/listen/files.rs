@@ -1,39 +1,33 @@
 //! The process's file descriptor limit, and how much of it connections may use.
 
 use super::ListenerKind;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Quorum never needs more, and some child programs close every descriptor number up to the limit.
-const ENOUGH: libc::rlim_t = 65_536;
+const ENOUGH: u64 = 65_536;
 /// Some versions of macOS refuse more than this, even though the hard limit is higher.
-const OPEN_MAX: libc::rlim_t = 10_240;
+const OPEN_MAX: u64 = 10_240;
 /// Maximum descriptors for connections. Even an idle connection costs memory.
 const SHARED: usize = 16_384;
 /// A quarter of the descriptors, up to this many, is reserved for files, the ledger, child processes and outgoing
 /// connections.
 const RESERVED: usize = 1024;
 
-/// Returns the process's soft and hard limits on open files.
-fn limit() -> Option<libc::rlimit> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is valid for the call.
-    (unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } == 0).then_some(limit)
-}
-
 /// Raises the open file limit as far as the system allows.
 /// The usual default is 1,024, and each connection takes a descriptor.
 pub fn raise_file_limit() {
-    let Some(limit) = limit() else { return };
-    for rlim_cur in [OPEN_MAX, ENOUGH].map(|target| target.min(limit.rlim_max)) {
-        if limit.rlim_cur < rlim_cur {
-            // SAFETY: the pointer is valid for the call. If it fails, the old limit holds.
-            unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur, ..limit }) };
+    let limit = getrlimit(Resource::Nofile);
+    for target in [OPEN_MAX, ENOUGH].map(|target| target.min(limit.maximum.unwrap_or(u64::MAX))) {
+        if limit.current.is_some_and(|current| current < target) {
+            // If it fails, the old limit holds.
+            _ = setrlimit(Resource::Nofile, Rlimit { current: Some(target), ..limit });
         }
     }
 }
 
 /// Returns the maximum number of connections for a listener of this kind.
 pub(super) fn permits(kind: ListenerKind) -> usize {
-    let files = limit().and_then(|l| usize::try_from(l.rlim_cur).ok()).unwrap_or(SHARED);
+    let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok()).unwrap_or(SHARED);
     share(files, kind)
 }
 
@@ -65,7 +59,7 @@ mod tests {
     #[test]
     fn the_limit_is_raised() {
         raise_file_limit();
-        let limit = limit().unwrap();
-        assert!(limit.rlim_cur >= limit.rlim_max.min(ENOUGH));
+        let limit = getrlimit(Resource::Nofile);
+        assert!(limit.current.is_none_or(|files| files >= limit.maximum.unwrap_or(ENOUGH).min(ENOUGH)));
     }
 }

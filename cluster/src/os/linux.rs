@@ -1,6 +1,7 @@
 //! Linux: /proc, control groups and `prctl`. Processes are not read through `sysinfo`, which on Linux raises the limit
 //! of open files to the hard limit as a side effect.
 
+use super::Signal;
 use super::{OomKills, Process, Thread};
 use std::io;
 use std::os::unix::process::{CommandExt, parent_id};
@@ -28,7 +29,7 @@ pub fn arguments(pid: u32) -> Vec<String> {
 }
 
 /// Makes the process started by `command` receive `signal` when the spawning thread ends, for any reason.
-pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
+pub fn dies_with_us(command: &mut Command, signal: Signal) {
     let parent = std::process::id();
     // SAFETY: prctl, getppid and _exit are async-signal-safe, and nothing else happens between fork and exec.
     unsafe {
@@ -47,12 +48,8 @@ pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
 ///
 /// # Errors
 /// The kernel refuses the request.
-pub fn die_with_parent(signal: libc::c_int) -> io::Result<()> {
-    // SAFETY: takes no pointers.
-    match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, signal) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+pub fn die_with_parent(signal: Signal) -> io::Result<()> {
+    Ok(rustix::process::set_parent_process_death_signal(Some(signal))?)
 }
 
 /// Returns the kernel's OOM kill counters.
@@ -71,9 +68,7 @@ pub(super) fn memory_limit() -> Option<u64> {
 
 /// The calling thread's [`Thread::id`].
 pub(crate) fn thread_id() -> u32 {
-    // The function `gettid` needs glibc 2.30, and the wheel must run on 2.28.
-    // SAFETY: takes no pointers.
-    unsafe { libc::syscall(libc::SYS_gettid) as u32 }
+    rustix::thread::gettid().as_raw_pid().cast_unsigned()
 }
 
 /// Runs `handler` on every thread of this process and returns the threads.

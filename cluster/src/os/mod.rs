@@ -19,6 +19,9 @@ pub use {macos::*, portable::*};
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("Quorum supports Linux and macOS; on Windows, use WSL");
 
+pub use rustix::process::Signal;
+
+use rustix::process::{Pid, Resource, getrlimit};
 use sysinfo::{CpuRefreshKind, RefreshKind, System};
 
 /// An entry of the process table.
@@ -65,8 +68,18 @@ pub fn hostname() -> String {
 
 /// The account under which this process acts.
 pub fn user_id() -> u32 {
-    // SAFETY: takes no pointers, and cannot fail.
-    unsafe { libc::geteuid() }
+    rustix::process::geteuid().as_raw()
+}
+
+/// Signals a process, unless it has gone.
+pub fn send_signal(pid: u32, signal: Signal) {
+    if let Some(pid) = to_pid(pid) {
+        _ = rustix::process::kill_process(pid, signal);
+    }
+}
+
+pub(crate) fn to_pid(pid: u32) -> Option<Pid> {
+    Pid::from_raw(pid.try_into().ok()?)
 }
 
 /// The CPU's model name.
@@ -77,10 +90,7 @@ pub fn cpu_model() -> Option<String> {
 
 /// The most bytes that this process can allocate: its RAM, or less under `ulimit -v`.
 pub fn memory_ceiling() -> u64 {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call only writes the struct that it is given.
-    let is_known = unsafe { libc::getrlimit(libc::RLIMIT_AS, &mut limit) } == 0;
-    memory().total.min(if is_known { limit.rlim_cur } else { u64::MAX })
+    memory().total.min(getrlimit(Resource::As).current.unwrap_or(u64::MAX))
 }
 
 /// The RAM that this process may use.

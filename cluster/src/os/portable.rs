@@ -1,6 +1,7 @@
 //! Processes and sockets without /proc and `prctl`. macOS uses this; the tests also run it on Linux.
 
 use super::Process;
+use super::Signal;
 use std::ffi::CStr;
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -50,7 +51,7 @@ pub fn arguments(pid: u32) -> Vec<String> {
 }
 
 /// Makes the process started by `command` receive `signal` about a second after this process ends, for any reason.
-pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
+pub fn dies_with_us(command: &mut Command, signal: Signal) {
     let parent = std::process::id();
     // SAFETY: `watch` allocates nothing and calls only getpid, fork, execv and _exit.
     unsafe { command.pre_exec(move || watch(parent, signal)) };
@@ -60,15 +61,15 @@ pub fn dies_with_us(command: &mut Command, signal: libc::c_int) {
 ///
 /// # Errors
 /// The watching process cannot be started.
-pub fn die_with_parent(signal: libc::c_int) -> io::Result<()> {
+pub fn die_with_parent(signal: Signal) -> io::Result<()> {
     watch(parent_id(), signal)
 }
 
 /// Starts a [`WATCHER`] of the calling process.
-fn watch(parent: u32, signal: libc::c_int) -> io::Result<()> {
+fn watch(parent: u32, signal: Signal) -> io::Result<()> {
     // Ten digits at most, so each ends in a NUL.
     let mut numbers = [[0u8; 11]; 3];
-    for (text, number) in numbers.iter_mut().zip([std::process::id(), parent, signal.unsigned_abs()]) {
+    for (text, number) in numbers.iter_mut().zip([std::process::id(), parent, signal.as_raw().unsigned_abs()]) {
         write!(&mut text[..], "{number}")?;
     }
     let [own, parent, signal] = numbers.each_ref().map(|text| text.as_ptr().cast());

@@ -1,10 +1,10 @@
 //! Linux: which account holds one end of a TCP connection. The kernel's `sock_diag` finds one socket at once. Where
 //! that is missing or forbidden, as in some sandboxes, the slower tables in /proc have the same facts.
 
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::FromRawFd;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 /// Sizes of `nlmsghdr` and `inet_diag_req_v2`.
@@ -48,13 +48,8 @@ fn ask_kernel(from: SocketAddr, to: SocketAddr) -> Option<SocketEntry> {
 }
 
 fn open_netlink() -> io::Result<File> {
-    let kind = libc::SOCK_DGRAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
-    // SAFETY: takes no pointers.
-    match unsafe { libc::socket(libc::AF_NETLINK, kind, libc::NETLINK_SOCK_DIAG) } {
-        -1 => Err(io::Error::last_os_error()),
-        // SAFETY: the descriptor is new, and nothing else owns it.
-        descriptor => Ok(unsafe { File::from_raw_fd(descriptor) }),
-    }
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    Ok(socket_with(AddressFamily::NETLINK, SocketType::DGRAM, flags, Some(netlink::SOCK_DIAG))?.into())
 }
 
 /// An `nlmsghdr` and an `inet_diag_req_v2`, as in sock_diag(7).

@@ -32,7 +32,7 @@ fn the_machine_is_described() {
 #[test]
 fn a_child_is_seen_running_stopped_and_gone() {
     let mut command = Command::new("sleep");
-    dies_with_us(command.arg("600"), libc::SIGKILL);
+    dies_with_us(command.arg("600"), Signal::KILL);
     let mut child = command.spawn().unwrap();
     let own = std::process::id();
     let pid = child.id();
@@ -93,10 +93,10 @@ fn be_the_parent(tie: &str) {
     let mut command = Command::new("sleep");
     command.arg("120");
     match tie {
-        "native" => dies_with_us(&mut command, libc::SIGKILL),
-        "portable" => portable::dies_with_us(&mut command, libc::SIGKILL),
+        "native" => dies_with_us(&mut command, Signal::KILL),
+        "portable" => portable::dies_with_us(&mut command, Signal::KILL),
         // SAFETY: as in `portable::dies_with_us`.
-        _ => _ = unsafe { command.pre_exec(|| portable::die_with_parent(libc::SIGKILL)) },
+        _ => _ = unsafe { command.pre_exec(|| portable::die_with_parent(Signal::KILL)) },
     }
     let mut child = command.spawn().unwrap();
     eprintln!("{}", child.id());
@@ -129,7 +129,7 @@ fn a_child_ends_with_its_killed_parent() {
 #[test]
 fn the_watcher_ends_with_the_child() {
     let mut command = Command::new("sleep");
-    portable::dies_with_us(command.arg("600"), libc::SIGKILL);
+    portable::dies_with_us(command.arg("600"), Signal::KILL);
     let mut child = command.spawn().unwrap();
     let watcher = children(child.id())[0].pid;
     let watches = || arguments(watcher).iter().any(|word| word == "quorum-watcher");

@@ -1,11 +1,11 @@
 //! Rules for what the learner may publish and commit, and in which order.
 //! A version in the ledger must keep its digest (INV-8, INV-10).
 
-use quorum_core::text::REWIND_ADVICE;
 use super::Seconds;
 use super::phase::Phase;
 use super::run::RunState;
 use quorum_core::Task;
+use quorum_core::text::REWIND_ADVICE;
 use std::cmp::Ordering;
 
 /// The outcome of a request to publish a version.

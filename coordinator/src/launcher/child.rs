@@ -3,6 +3,7 @@
 use super::launch::Launch;
 use super::{ChildEvent, Roster, killed};
 use quorum_cluster::member::RUN_FAILED;
+use quorum_cluster::os::Signal;
 use quorum_cluster::os::{self, OomKills, dies_with_us};
 use quorum_cluster::process::{self, poll_for};
 use quorum_cluster::secret::{SECRET_FILE_VARIABLE, SECRET_VARIABLE};
@@ -151,7 +152,7 @@ impl Child {
             // mpirun needs two confirmations from root; running the coordinator as root implies them.
             command.envs([("OMPI_ALLOW_RUN_AS_ROOT", "1"), ("OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1")]);
         }
-        dies_with_us(&mut command, libc::SIGKILL);
+        dies_with_us(&mut command, Signal::KILL);
         self.kills = os::oom_kills();
         // Ctrl-C reaches the coordinator alone, which then stops its children in order.
         let mut process = process::Child::spawn_group(&mut command)?;
@@ -220,7 +221,7 @@ impl Child {
 
     pub(super) fn ask_to_stop(&self) {
         if let State::Running(process, _) = &self.state {
-            process.signal(libc::SIGTERM);
+            process.signal(Signal::TERM);
         }
     }
 
@@ -268,8 +269,7 @@ fn message(line: &str) -> String {
 }
 
 fn is_root() -> bool {
-    // SAFETY: geteuid cannot fail and touches nothing.
-    unsafe { libc::geteuid() == 0 }
+    quorum_cluster::os::user_id() == 0
 }
 
 /// Copies stderr to the log and keeps the last lines.

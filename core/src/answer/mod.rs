@@ -150,7 +150,7 @@ pub fn canonical_counted(answer: &str, notation: Notation) -> (Option<Canonical>
 }
 
 /// Computes the key from the notation alone, within the step budget for `bytes` bytes.
-/// Stored runs depend on these keys, so none may change.
+/// Votes are stored with these keys.
 fn key_as_written(answer: &str, notation: Notation, bytes: usize) -> (Option<String>, u64) {
     // Surrounding whitespace does not count towards the answer's length.
     let answer = answer.trim();

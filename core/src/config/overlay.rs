@@ -23,7 +23,7 @@ impl Overlay {
 
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let origin = path.display().to_string();
-        match std::fs::read_to_string(path) {
+        match crate::encoding::read_text(path) {
             Ok(text) => Self::parse(&text, origin),
             Err(source) => Err(ConfigError::Read { path: origin, source }),
         }

@@ -98,9 +98,10 @@ impl PromptReader {
         if !is_file_name {
             return Ok(value.to_owned());
         }
-        let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the file {value}: {error}"))?;
+        let text =
+            crate::encoding::read_text(path).map_err(|error| format!("cannot read the file {value}: {error}"))?;
         self.files.push(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = text.replace("\r\n", "\n");
         match text.trim() {
             "" => Err(format!("the file {value} is empty")),
             trimmed => Ok(trimmed.to_owned()),

@@ -3,7 +3,6 @@
 
 use quorum_core::answer::benchmark::{anls, relaxed_accuracy, vqa_accuracy};
 use quorum_core::answer::{Choices, ExtractRule, Grader, Notation, equivalent, extract, opened_thought};
-use quorum_core::config::from_toml;
 use quorum_core::reward::{Pool, RewardSource, rewards};
 use quorum_core::types::Completion;
 use quorum_core::vote::{VoteRecord, VoteRule, vote};

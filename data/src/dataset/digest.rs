@@ -1,7 +1,7 @@
 //! Digests of a data set. They are the same whether its images are in memory or on disk.
 
 use super::Dataset;
-use crate::progress::Progress;
+use crate::progress::count_rows;
 use blake3::Hasher;
 
 impl Dataset {
@@ -18,10 +18,10 @@ impl Dataset {
 
     /// Both in one pass over the images.
     fn hash(&self) -> [String; 2] {
-        let progress = Progress::new("hashing", &self.path).with_total(Some(self.len()));
+        let progress = count_rows("hashing", &self.path, Some(self.len()));
         let mut both = [Hasher::new(), Hasher::new()];
         for record in &self.records {
-            progress.tick();
+            progress.inc(1);
             field(&mut both, Some(record.row.to_le_bytes()));
             field(&mut both[..1], record.id.as_ref());
             field(&mut both, Some(&record.question));

@@ -13,13 +13,14 @@ use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
 use crate::error::DataError;
 use crate::fault::{Fault, SkippedRow};
 use crate::pages::PageSelection;
-use crate::progress::Progress;
+use crate::progress::count_rows;
 use crate::prompt::{ImagePlacement, place_images};
 use crate::record::Record;
 use crate::template::Template;
 use quorum_core::answer::options::after_letter;
 use quorum_core::config::sources;
 use quorum_core::parallel::each;
+use quorum_core::progress::ProgressBar;
 use quorum_core::text::count;
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ struct Gathered {
     /// By the index of their record.
     labels: Vec<(usize, Labels)>,
     notes: Notes,
-    progress: Progress,
+    progress: ProgressBar,
     /// The real paths of the image files that rows named.
     named: HashSet<PathBuf>,
 }
@@ -60,10 +61,9 @@ impl Dataset {
     pub(super) fn open_one(path: &Path, options: &OpenOptions) -> Result<Self, DataError> {
         Template::check(&options.template).map_err(|e| DataError::Template { reason: e.to_string() })?;
         PageSelection::parse(&options.pages).map_err(|reason| DataError::Pages { reason })?;
-        let progress = Progress::new("reading", path);
         let source = source::find(path, options)?;
         let is_image_folder = source::is_images(&source.files);
-        let progress = progress.with_total(is_image_folder.then_some(source.files.len()));
+        let progress = count_rows("reading", path, is_image_folder.then_some(source.files.len()));
         let data = Self { options: Box::new(options.clone()), is_image_folder, ..Self::absent(path) };
         let mut all =
             Gathered { data, rows: 0, labels: Vec::new(), notes: Notes::default(), progress, named: HashSet::new() };
@@ -144,7 +144,7 @@ impl Gathered {
             for (file, rows) in batch.iter().zip(each(batch, one, || vec![failed()])) {
                 self.add(file, (0..).zip(rows).map(|(number, built)| Outcome { number, line: None, built }).collect());
             }
-            self.progress.tick_batch(batch.len());
+            self.progress.inc(batch.len() as u64);
         }
         Ok(())
     }

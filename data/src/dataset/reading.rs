@@ -13,9 +13,9 @@ use super::split_names::{split_word, usual};
 use super::walk::sub_folders;
 use crate::error::DataError;
 use crate::fault::Fault;
-use crate::progress::Progress;
 use crate::record::ImageBytes;
 use quorum_core::parallel::{count_cores, each};
+use quorum_core::progress::ProgressBar;
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -147,11 +147,11 @@ impl<'a> FileReader<'a> {
     }
 
     /// Every row, in order.
-    pub fn read(&mut self, progress: &Progress) -> Result<Vec<Outcome>, DataError> {
+    pub fn read(&mut self, progress: &ProgressBar) -> Result<Vec<Outcome>, DataError> {
         let mut outcomes = self.rows(progress)?;
         let has_images = outcomes.iter().any(|o| o.built.as_ref().is_ok_and(|built| !built.record.images.is_empty()));
         if !has_images && self.look_again(&outcomes)? {
-            progress.take_back(outcomes.len());
+            progress.dec(outcomes.len() as u64);
             outcomes = self.rows(progress)?;
         }
         Ok(outcomes)
@@ -192,7 +192,7 @@ impl<'a> FileReader<'a> {
         Ok(found)
     }
 
-    fn rows(&self, progress: &Progress) -> Result<Vec<Outcome>, DataError> {
+    fn rows(&self, progress: &ProgressBar) -> Result<Vec<Outcome>, DataError> {
         let mut outcomes = Vec::new();
         let mut lent = Lent::new();
         let mut borrowers = Vec::new();
@@ -201,7 +201,7 @@ impl<'a> FileReader<'a> {
         let most = (batch_rows(), BATCH_BYTES * count_cores());
         let chosen = self.chosen.as_ref();
         self.table.scan(&chosen.map(Chosen::projection).unwrap_or_default(), &mut |row| {
-            progress.tick();
+            progress.inc(1);
             bytes += row.cells.as_ref().map_or(0, Cell::size);
             if chosen.and_then(|chosen| lender(&row, chosen)).is_some() {
                 borrowers.push(row)

@@ -4,6 +4,8 @@ use crate::cache::OPENING;
 use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB, Task};
 use crate::{Document, heic, pdf, tiff};
 use quorum_data::pages::{DocumentFormat, UnclearField};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::time::{ClockId, clock_gettime};
 use std::io::{self, Read, Write};
 use std::process::ExitCode;
 
@@ -71,19 +73,9 @@ fn list_unclear_fields(document: &impl Document, page_count: u32) -> Vec<Unclear
 
 /// Has the kernel end this process if the next step takes too much time or memory. macOS does not limit the memory.
 fn renew_limits() {
-    let mut spent = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is to a live value of the right type.
-    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut spent) };
-    let seconds = spent.tv_sec.unsigned_abs() + 1 + CPU_SECONDS;
-    for (resource, most) in [(libc::RLIMIT_CPU, seconds), (libc::RLIMIT_DATA, MEMORY_GIB << 30), (libc::RLIMIT_CORE, 0)]
-    {
-        let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-        // SAFETY: as above.
-        unsafe {
-            if libc::getrlimit(resource, &raw mut limit) == 0 {
-                limit.rlim_cur = most.min(limit.rlim_max);
-                libc::setrlimit(resource, &raw const limit);
-            }
-        }
+    let seconds = clock_gettime(ClockId::ProcessCPUTime).tv_sec.unsigned_abs() + 1 + CPU_SECONDS;
+    for (resource, most) in [(Resource::Cpu, seconds), (Resource::Data, MEMORY_GIB << 30), (Resource::Core, 0)] {
+        let maximum = getrlimit(resource).maximum;
+        _ = setrlimit(resource, Rlimit { current: Some(most.min(maximum.unwrap_or(u64::MAX))), maximum });
     }
 }

@@ -4,6 +4,7 @@ use crate::cache::OPENING;
 use crate::heic;
 use crate::job::{ARGUMENT, CPU_SECONDS, Job, MEMORY_GIB, Task};
 use crate::words::Word;
+use quorum_cluster::os::Signal;
 use quorum_cluster::os::dies_with_us;
 use quorum_cluster::process::Child;
 use quorum_data::ImageBytes;
@@ -137,7 +138,7 @@ fn run_child(job: &Job, bytes: &[u8]) -> io::Result<ExitStatus> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg(ARGUMENT).arg(serde_json::to_string(job)?);
     command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::null());
-    dies_with_us(&mut command, libc::SIGKILL);
+    dies_with_us(&mut command, Signal::KILL);
     #[cfg(target_os = "linux")]
     allow_huge_pages(&mut command);
     // Ctrl-C must not reach it, or the document would seem to be at fault.

@@ -4,6 +4,7 @@ use super::batch::Amounts;
 use super::gpus::{GpuPlan, OnGpu};
 use super::time::{TimePlan, about};
 use super::{DiskPlan, Footprint, MemoryPlan, ModelPlan, Plan, Prompts, Spread};
+use quorum_core::text::{Column, write_table};
 use quorum_core::text::{hanging, plural};
 use quorum_store::record::text::{grouped, millions};
 use std::fmt::Write;
@@ -42,6 +43,7 @@ const ON_GPU: [OfGpu; 8] = [
 const SHORT: usize = 120;
 /// Width of the first column.
 const NAME: usize = 26;
+const MEMORY_COLUMNS: [Column; 2] = [Column::Left(2 + NAME as u16), Column::Right(12)];
 
 /// A text buffer that wraps long lines.
 struct Sheet {
@@ -206,13 +208,14 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
     let _ = writeln!(out, "memory, peak of each process (estimate)");
     let worker = format!("worker (× {})", m.workers);
     let learner = if m.demand.ranks > 1 { format!("rank (× {})", m.demand.ranks) } else { "learner".to_owned() };
-    let _ = writeln!(out, "  {:<NAME$} {:>12} {worker:>12} {learner:>12}", "", "coordinator");
+    let mut rows = vec![[String::new(), "coordinator".to_owned(), worker, learner]];
     for (name, get) in MEMORY_ROWS {
         let [c, w, l] = [&m.coordinator, &m.worker, &m.learner].map(get);
         if c + w + l > 0 {
-            let _ = writeln!(out, "  {name:<NAME$} {:>12} {:>12} {:>12}", cell(c), cell(w), cell(l));
+            rows.push([format!("  {name}"), cell(c), cell(w), cell(l)]);
         }
     }
+    write_table(&mut out.text, &MEMORY_COLUMNS, 1, &rows);
     if m.machine.ram == 0 {
         line(out, "all together", bytes(m.total));
         let _ = writeln!(out);
@@ -239,13 +242,14 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
 
 fn gpu_text(out: &mut Sheet, plan: &GpuPlan) {
     let _ = writeln!(out, "GPU memory, peak of each process on one device (from the code, not measured yet)");
-    let _ = writeln!(out, "  {:<NAME$} {:>12} {:>12}", "", "worker", "learner");
+    let mut rows = vec![["", "worker", "learner"].map(str::to_owned)];
     for (name, get) in ON_GPU {
         let [w, l] = [&plan.worker, &plan.learner].map(get);
         if w + l > 0 {
-            let _ = writeln!(out, "  {name:<NAME$} {:>12} {:>12}", cell(w), cell(l));
+            rows.push([format!("  {name}"), cell(w), cell(l)]);
         }
     }
+    write_table(&mut out.text, &MEMORY_COLUMNS, 1, &rows);
     for turn in &plan.phases {
         let [all, server, learner] = [turn.server + turn.learner, turn.server, turn.learner].map(bytes);
         line(out, &format!("while {}", turn.phase), format!("{all}: vLLM {server}, learner {learner}"));

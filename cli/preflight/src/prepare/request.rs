@@ -4,6 +4,7 @@ use super::PrepareError;
 use super::file_of;
 use super::known::find_reviewed_run;
 use super::{export_task, resume, teacher_run};
+use chrono::{DateTime, Utc};
 use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig, sources};
 use quorum_core::fusion::voter::endpoint;
 use quorum_core::reward::RewardFunction;
@@ -12,7 +13,7 @@ use quorum_store::rundir::{CONFIG, RunDir};
 use quorum_store::upgrade::{self, LOADER};
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 /// Time for a person to log in to the other machines and paste the join lines.
 const SECONDS_TO_JOIN_BY_HAND: f64 = 1800.0;
@@ -118,7 +119,7 @@ fn needs_ipv6(host: &str) -> bool {
 /// Names a new run `<time>-<seed>`. If that name is taken, the next free second keeps the runs sorted by their start.
 fn find_unused_dir(parent: &Path, mut time: SystemTime, seed: u64) -> PathBuf {
     loop {
-        let dir = parent.join(format!("{}-{seed}", format_timestamp(time)));
+        let dir = parent.join(format!("{}-{seed}", DateTime::<Utc>::from(time).format("%Y%m%d-%H%M%S")));
         if !dir.exists() {
             return dir;
         }
@@ -171,33 +172,10 @@ fn make_absolute(path: &mut String) {
     }
 }
 
-/// UTC as YYYYMMDD-HHMMSS.
-fn format_timestamp(time: SystemTime) -> String {
-    let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
-    let days = seconds / 86_400;
-    let second_of_day = seconds % 86_400;
-
-    // Days to a civil date: H. Hinnant, "chrono-compatible low-level date algorithms".
-    // Its years begin in March, and an era has 400 of them.
-    let days_since_year_0 = days + 719_468;
-    let era = days_since_year_0 / 146_097;
-    let day_of_era = days_since_year_0 % 146_097;
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let months_since_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
-    let month = if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-
-    let hour = second_of_day / 3600;
-    let minute = second_of_day / 60 % 60;
-    let second = second_of_day % 60;
-    format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}{second:02}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::UNIX_EPOCH;
 
     #[test]
     fn runs_that_start_within_a_second_get_their_own_directories() {
@@ -209,14 +187,5 @@ mod tests {
             std::fs::create_dir(dir).unwrap();
         }
         assert_eq!(find_unused_dir(runs.path(), time, 8), runs.path().join("19700101-000059-8"));
-    }
-
-    #[test]
-    fn stamps_are_civil_dates() {
-        let at = |s| format_timestamp(UNIX_EPOCH + Duration::from_secs(s));
-        assert_eq!(at(0), "19700101-000000");
-        assert_eq!(at(951_782_399), "20000228-235959");
-        assert_eq!(at(951_782_400), "20000229-000000");
-        assert_eq!(at(1_767_225_599), "20251231-235959");
     }
 }

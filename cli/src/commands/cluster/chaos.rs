@@ -9,6 +9,8 @@ use crate::show::print;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use quorum_cluster::os;
+use quorum_cluster::os::Signal;
+use quorum_cluster::os::send_signal;
 use quorum_cluster::process::{Child, dies_with_us};
 use quorum_core::seed::Stream;
 use quorum_core::text::count;
@@ -201,7 +203,7 @@ impl ChaosTest {
                     deaths.clear();
                     coordinator = self.start(dir)?;
                 }
-                ProcessFault::Killed => send_signal(pid, libc::SIGKILL),
+                ProcessFault::Killed => send_signal(pid, Signal::KILL),
             }
             *fault_counts.entry(format!("{name} {fault:?}").to_lowercase()).or_default() += 1;
         }
@@ -215,7 +217,7 @@ impl ChaosTest {
         let log = File::options().create(true).append(true).open(self.dir.join("disturbed.log"))?;
         let mut command = self.make_train_command(dir)?;
         // SIGKILL ends the child even while it is paused.
-        dies_with_us(&mut command, libc::SIGKILL);
+        dies_with_us(&mut command, Signal::KILL);
         command.stdout(log.try_clone()?).stderr(log);
         Child::spawn(&mut command).context("cannot start this program again")
     }
@@ -230,9 +232,9 @@ impl ChaosTest {
 }
 
 fn pause_process(pid: u32, time: Duration) {
-    send_signal(pid, libc::SIGSTOP);
+    send_signal(pid, Signal::STOP);
     std::thread::sleep(time);
-    send_signal(pid, libc::SIGCONT);
+    send_signal(pid, Signal::CONT);
 }
 
 /// Slows a process to a twentieth of its speed for `time`.
@@ -251,14 +253,6 @@ fn list_members(coordinator: u32) -> Vec<(u32, String)> {
     let mut found: Vec<_> = os::children(coordinator).into_iter().filter(is_member).map(|p| (p.pid, p.name)).collect();
     found.sort_unstable();
     found
-}
-
-/// Signals one of the run's processes, ignoring one that has already exited.
-fn send_signal(pid: u32, signal: i32) {
-    if let Ok(pid) = i32::try_from(pid) {
-        // SAFETY: `kill` takes only integers, and the pid was identified as one of the run's processes a moment ago.
-        unsafe { libc::kill(pid, signal) };
-    }
 }
 
 fn describe_faults(fault_counts: &BTreeMap<String, u32>) -> String {

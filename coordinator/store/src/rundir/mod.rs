@@ -50,7 +50,6 @@ use quorum_votes::evaluate::Evaluation;
 use serde_json::{Map, Value};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -128,8 +127,7 @@ impl RunDir {
             .write(true)
             .open(&file)
             .map_err(io_error(&file, "open"))?;
-        // SAFETY: flock on a descriptor that `lock` keeps open.
-        if unsafe { libc::flock(lock.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
+        if lock.try_lock().is_err() {
             let pid = fs::read_to_string(&file).unwrap_or_default().trim().to_owned();
             return Err(RunDirError::Locked { path: path.to_path_buf(), pid });
         }

@@ -86,12 +86,6 @@ impl Ballot {
         Self { answers, denial, ..Self::default() }
     }
 
-    /// Builds a ballot from one full response.
-    pub fn from_response(inputs: &RunInputs, record: &Record, text: &str) -> Self {
-        let answer = inputs.config.vote.answer(text).map(|answer| (answer, 1.0));
-        Self::from_answers(inputs, record, answer).with_response(inputs, Some(text.to_owned()))
-    }
-
     /// Builds a ballot from a voter's run: its choice scores, or else the frequencies of its greedy and sampled
     /// answers.
     pub fn from_run(inputs: &RunInputs, record: &Record, greedy: Graded, sampled: Option<Graded>) -> Self {

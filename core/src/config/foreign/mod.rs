@@ -112,7 +112,7 @@ impl Given {
     fn read_file(&mut self, file: &Path, known: &Table) -> Result<(), ConfigError> {
         let origin = file.display().to_string();
         let text =
-            std::fs::read_to_string(file).map_err(|source| ConfigError::Read { path: origin.clone(), source })?;
+            crate::encoding::read_text(file).map_err(|source| ConfigError::Read { path: origin.clone(), source })?;
         let tree = Tree::parse(&text).map_err(|message| ConfigError::Yaml { origin: origin.clone(), message })?;
         check_includes(&tree)?;
 

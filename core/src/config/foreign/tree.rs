@@ -15,7 +15,7 @@ pub(super) struct Tree(BTreeMap<String, Value>);
 
 impl Tree {
     pub fn parse(text: &str) -> Result<Self, String> {
-        let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).map_err(|e| e.to_string())?;
+        let documents = YamlLoader::load_from_str(text).map_err(|e| e.to_string())?;
         let [document] = &documents[..] else { return Err(format!("it has {} documents, not one", documents.len())) };
         let Some(root @ Value::Object(_)) = to_json(document) else {
             return Err("it must be a mapping of names to values".to_owned());

@@ -2,11 +2,11 @@
 
 use super::{ChoiceList, FORMAT, decorated, lines, structured};
 use crate::dataset::class_folders::{class_folders, without_unsorted};
-use crate::dataset::formats::{TextFile, workbook_as_csv};
+use crate::dataset::formats::workbook_as_csv;
 use crate::dataset::kinds::{Kind, kind_of};
 use crate::dataset::split_names::separate_split;
 use crate::error::DataError;
-use std::io::Read;
+use quorum_core::encoding::read_text;
 use std::path::Path;
 
 /// A larger file is not a list of answers.
@@ -97,12 +97,9 @@ fn text(path: &Path) -> Result<String, String> {
     if kind_of(path) == Some(Kind::Sheet) {
         return workbook_as_csv(path).map_err(why);
     }
-    let file = TextFile::open(path).map_err(why)?;
-    let mut text = String::new();
-    let read = file.reader(0).and_then(|mut reader| reader.read_to_string(&mut text));
-    let text = text.trim_start_matches('\u{feff}');
-    if read.is_err() || text.contains(|c: char| c.is_control() && !c.is_whitespace()) {
+    let text = read_text(path).map_err(|error| format!("{error}; {FORMAT}"))?;
+    if text.contains(|c: char| c.is_control() && !c.is_whitespace()) {
         return Err(format!("it is not text; {FORMAT}"));
     }
-    Ok(text.to_owned())
+    Ok(text)
 }

@@ -13,7 +13,7 @@ fn a_list_reads_alike_however_it_was_saved() {
     let plain = "pâté\nbeet, red beet\n\"1,000\", 12\" pie";
     let sheet = "\u{feff}pâté;\r\n\r\nbeet;red beet\r\n1,000;\"12\"\" pie\"\r\n;\r\n".replace("1,000", "\"1,000\"");
     let wide: Vec<u8> = sheet.replace(';', "\t").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let western = encoding_rs::WINDOWS_1252.encode(plain).0;
+    let western = Vec::from_iter(plain.chars().map(|letter| letter as u8));
     let pasted = plain.replace("red ", "red\u{a0} ");
     for bytes in [plain.as_bytes(), sheet.as_bytes(), &wide, &western, pasted.as_bytes()] {
         assert_eq!(read(bytes).unwrap(), want);

@@ -1,10 +1,10 @@
 //! JSON: one object a line, or one list of objects, which may be all that an object holds.
 
-use super::encoding::{BOM, TextFile};
-use super::items::Items;
+use super::json_layout::{Item, Layout, find_layout};
 use super::lines::Lines;
 use super::object::Keys;
-use super::{Header, Opened, Projection, Reread, Row, Sink, TYPED, TableReader, nan, read_range, whole};
+use super::text_file::TextFile;
+use super::{Header, Opened, Projection, Reread, Row, Sink, TYPED, TableReader, nan};
 use crate::dataset::OpenOptions;
 use crate::dataset::available::Available;
 use crate::dataset::cells::Cell;
@@ -13,7 +13,7 @@ use crate::fault::Fault;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
-use std::io::{self, BufRead};
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const SCHEMA_OBJECTS: usize = 100;
 
 struct Json {
     text: Arc<TextFile>,
-    is_list: bool,
+    layout: Layout,
     /// Longest object, bytes.
     max: u64,
 }
@@ -39,41 +39,47 @@ struct Unparsed {
 pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
     let io = |e| DataError::io(path, e);
     let text = TextFile::open(path)?;
-    let mut reader = text.reader(0).map_err(io)?;
-    let start = reader.fill_buf().map_err(io)?;
-    let is_list = is_list(start) || whole::wraps_a_list(&text, start).map_err(io)?;
-    let json = Json { text, is_list, max: options.max_row_bytes() };
+    let damaged = |error: serde_json::Error| DataError::Format {
+        path: path.to_owned(),
+        format: "a JSON list",
+        reason: error.to_string(),
+    };
+    let layout = find_layout(&text).map_err(damaged)?;
+    if matches!(layout, Layout::Object { is_one_line: false, .. }) {
+        return Err(DataError::OneObject { path: path.to_owned() });
+    }
+    let json = Json { text, layout, max: options.max_row_bytes() };
     let mut header = Header { notes: Vec::from_iter(json.text.note.clone()), ..Header::default() };
     let mut seen = 0;
-    let mut cut = false;
-    let progress = crate::progress::Progress::new("looking for columns in", path);
+    let progress = crate::progress::count_rows("looking for columns in", path, None);
     for object in json.objects().map_err(io)? {
-        progress.tick();
+        progress.inc(1);
         let Some(text) = object.map_err(io)?.text else { continue };
         // What cannot be held still has keys.
         let keys = || parse(Keys::Only(&[]), &text);
-        match if seen < SCHEMA_OBJECTS { parse(Keys::All, &text).or_else(|_| keys()) } else { keys() } {
-            Ok(row) => {
-                row.fields().iter().for_each(|(key, cell)| Available::add(&mut header.columns, key, cell));
-                seen += 1;
-            }
-            Err(e) => cut |= e.is_eof(),
+        if let Ok(row) = if seen < SCHEMA_OBJECTS { parse(Keys::All, &text).or_else(|_| keys()) } else { keys() } {
+            row.fields().iter().for_each(|(key, cell)| Available::add(&mut header.columns, key, cell));
+            seen += 1;
         }
-    }
-    if seen == 0 && cut {
-        whole::refuse(path)?;
     }
     Ok((Box::new(json), header))
 }
 
 impl Json {
     /// Objects of a list, or lines that are not blank.
-    fn objects(&self) -> io::Result<Box<dyn Iterator<Item = io::Result<Unparsed>>>> {
-        let reader = self.text.reader(0)?;
-        if self.is_list {
-            let mut items = Items::new(reader, self.max);
-            return Ok(Box::new((0..).map_while(move |number| {
-                Some(items.next()?.map(|(line, text)| Unparsed { number, line, offset: items.start, text }))
+    fn objects(&self) -> io::Result<Box<dyn Iterator<Item = io::Result<Unparsed>> + '_>> {
+        let mut reader = self.text.reader(0)?;
+        if let Layout::List(items) = &self.layout {
+            let mut offset = 0;
+            return Ok(Box::new((0..).zip(items).map(move |(number, Item { line, range })| {
+                let length = range.end - range.start;
+                let mut text = None;
+                if length <= self.max {
+                    io::copy(&mut reader.by_ref().take(range.start - offset), &mut io::sink())?;
+                    reader.read_exact(text.insert(vec![0; length as usize]))?;
+                    offset = range.end;
+                }
+                Ok(Unparsed { number, line: *line, offset: range.start, text })
             })));
         }
         let mut lines = Lines::new(reader, self.max);
@@ -103,7 +109,7 @@ impl TableReader for Json {
             });
             let file = self.text.clone();
             let names = names.clone();
-            let reread: Reread = Arc::new(move || Ok(parse(Keys::Only(&names), &read_range(&*file.file()?, &range)?)?));
+            let reread: Reread = Arc::new(move || Ok(parse(Keys::Only(&names), &file.read_range(&range)?)?));
             if sink(Row { number, line: Some(line), cells, reread: Some(reread) }).is_break() {
                 break;
             }
@@ -112,14 +118,9 @@ impl TableReader for Json {
     }
 
     fn explain(&self) -> Option<DataError> {
-        whole::refuse_holder(&self.text.path).err()
+        let has_records = matches!(self.layout, Layout::Object { has_records: true, .. });
+        has_records.then(|| DataError::OneObject { path: self.text.path.clone() })
     }
-}
-
-/// Whether the file begins as a list of objects does.
-fn is_list(start: &[u8]) -> bool {
-    let start = start.strip_prefix(BOM).unwrap_or(start).trim_ascii_start();
-    start.strip_prefix(b"[").is_some_and(|rest| matches!(rest.trim_ascii_start().first(), Some(b'{' | b']')))
 }
 
 fn parse(keys: Keys, text: &[u8]) -> Result<Cell, serde_json::Error> {

@@ -28,7 +28,7 @@ impl<R: BufRead> Lines<R> {
         loop {
             let buffer = self.reader.fill_buf()?;
             if buffer.is_empty() {
-                return Ok((length > 0).then(|| self.ended(line, length)));
+                return Ok((length > 0).then(|| (length <= self.max).then_some(line)));
             }
             let end = buffer.iter().position(|b| matches!(b, b'\n' | b'\r'));
             let piece = buffer.get(..end.unwrap_or(buffer.len())).unwrap_or_default();
@@ -45,17 +45,9 @@ impl<R: BufRead> Lines<R> {
                 self.offset += 1;
             }
             if mark.is_some() {
-                return Ok(Some(self.ended(line, length)));
+                return Ok(Some((length <= self.max).then_some(line)));
             }
         }
-    }
-
-    fn ended(&mut self, mut line: Vec<u8>, length: u64) -> Line {
-        if self.start == 0 && line.starts_with(b"\xef\xbb\xbf") {
-            line.drain(..3);
-            self.start = 3;
-        }
-        (length <= self.max).then_some(line)
     }
 }
 
@@ -73,7 +65,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_passed_over_and_the_next_is_whole() {
-        let text = format!("\u{feff}a\n\n{}\nbcd\n{}", "x".repeat(100_000), "y".repeat(9));
+        let text = format!("a\n\n{}\nbcd\n{}", "x".repeat(100_000), "y".repeat(9));
         let lines: Vec<Line> = Lines::new(text.as_bytes(), 4).map(Result::unwrap).collect();
         assert_eq!(lines, [Some(b"a".to_vec()), Some(Vec::new()), None, Some(b"bcd".to_vec()), None]);
         let ends: Vec<Line> = Lines::new(&b"a\r\nb\rc\n\nd\r"[..], 4).map(Result::unwrap).collect();

@@ -3,7 +3,7 @@
 //! - `.parquet`: Uncompressed, zstd, snappy or gzip.
 //! - `.jsonl`, `.json`: JSON must be a list of records, or an object that contains only that list.
 //! - `.csv`, `.tsv`: The delimiter is detected. Titles, empty rows and spaces around a cell are ignored. Text files may
-//!   be UTF-8, UTF-16 or Windows-1252.
+//!   be UTF-8, UTF-16 with a byte order mark, or in a code page, which is guessed.
 //! - `.xlsx`: The first visible sheet with a known column. Numbers lose their formatting (50% is `0.5`) and dates
 //!   become `2021-03-15`. The fields of a schema keep the percentages, and codes such as `007` or `INV-0012`, that
 //!   their cells show. At most 128 MiB unpacked.
@@ -20,11 +20,11 @@
 //! changes a number. A currency format is ignored in both.
 
 mod arrow;
+mod arrow_values;
 mod csv;
-mod encoding;
 mod features;
 mod grid;
-mod items;
+mod json_layout;
 mod jsonl;
 mod lines;
 mod nan;
@@ -32,13 +32,12 @@ mod number_format;
 mod object;
 mod parquet_file;
 mod sheet;
+mod text_file;
 mod webdataset;
-mod whole;
 
 pub use self::csv::{CsvExpectation, SavedCsv, SavedRow};
-pub(super) use encoding::TextFile;
 pub use number_format::shows_percentage_or_date;
-pub use parquet_file::ParquetType;
+pub use parquet_file::read_parquet_lines;
 pub use sheet::{SheetRequest, Worksheet, read_worksheet, workbook_as_csv};
 
 use super::OpenOptions;

@@ -362,7 +362,7 @@ impl Day {
             (4, 2400..2700) | (3, 100..130) => return Err(CALENDAR),
             _ => return Err(""),
         };
-        if day > count_days(year, month) {
+        if !is_day(year, month, day) {
             return Err("its month has no such day");
         }
         Ok(format!("{year}-{month:02}-{day:02}"))
@@ -395,16 +395,9 @@ pub fn shorten_date_like(label: &str, text: &str) -> String {
 pub(in crate::schema) fn is_iso_date(text: &str) -> bool {
     let numbers = Vec::from_iter(text.split('-').filter_map(|part| part.parse::<u32>().ok()));
     let [year, month, day] = numbers[..] else { return false };
-    let is_day =
-        (1000..3000).contains(&year) && (1..=12).contains(&month) && (1..=count_days(year, month)).contains(&day);
-    is_day && text == format!("{year}-{month:02}-{day:02}")
+    (1000..3000).contains(&year) && is_day(year, month, day) && text == format!("{year}-{month:02}-{day:02}")
 }
 
-pub(in crate::schema) fn count_days(year: u32, month: u32) -> u32 {
-    let is_leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    match month {
-        2 => 28 + u32::from(is_leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
+fn is_day(year: u32, month: u32, day: u32) -> bool {
+    chrono::NaiveDate::from_ymd_opt(year.cast_signed(), month, day).is_some()
 }

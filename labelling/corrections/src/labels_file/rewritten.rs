@@ -222,20 +222,10 @@ fn count_milliseconds(iso: &str) -> Option<i64> {
     let sign = if time.contains('-') { -1.0 } else { 1.0 };
     let seconds = count_seconds(clock)? - sign * count_seconds(zone)?;
     let microseconds = (seconds * 1e6).round() as i64;
-    Some(count_days(date)? * MILLISECONDS_A_DAY + microseconds.div_euclid(1000))
-}
-
-/// The days since 1970.
-fn count_days(iso: &str) -> Option<i64> {
-    /// From 1 March of the year 0.
-    const DAYS_BEFORE_1970: i64 = 719_468;
-    let parts: Option<Vec<i64>> = iso.split('-').map(|part| part.parse::<u16>().ok().map(i64::from)).collect();
-    let [year, month, day] = parts?[..] else { return None };
-    // A year that begins in March ends with its leap day, and every five of its months have 153 days.
-    let years = if month < 3 { year - 1 } else { year };
-    let months = (month + 9) % 12;
-    let leap_days = years / 4 - years / 100 + years / 400;
-    Some(365 * years + leap_days + (153 * months + 2) / 5 + day - 1 - DAYS_BEFORE_1970)
+    Some(
+        i64::from(date.parse::<chrono::NaiveDate>().ok()?.to_epoch_days()) * MILLISECONDS_A_DAY
+            + microseconds.div_euclid(1000),
+    )
 }
 
 /// Whether `cell` has a similar letter for each that Windows-1252 lacks, as Windows saves `Łódź` as `Lódz`.

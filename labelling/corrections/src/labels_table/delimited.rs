@@ -29,12 +29,9 @@ impl Delimited {
     /// The header is the first row that has the column `labels`.
     pub fn read(bytes: &[u8], known: Vec<Column>, labels: &str, lines: &mut Vec<Line>) -> io::Result<Self> {
         let is_header = |cells: &[String]| column(cells, labels).is_some();
-        let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, reads_windows_1252: true };
+        let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, guesses_code_page: true };
         let no_header = || io::Error::other(format!("it has no column `{labels}`"));
         let saved = SavedCsv::read(bytes, &expected).ok_or_else(no_header)?;
-        if saved.has_unknown_encoding {
-            return Err(io::Error::other("its encoding is not UTF-8, UTF-16 or Windows-1252; save it as UTF-8"));
-        }
         let header = saved.header;
         let file = Self {
             delimiter: saved.delimiter,
@@ -58,7 +55,7 @@ impl Delimited {
     pub fn has_header(csv: &str, labels: &str, keys: &[&str]) -> bool {
         let is_header =
             |cells: &[String]| column(cells, labels).is_some() && keys.iter().any(|key| column(cells, key).is_some());
-        let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, reads_windows_1252: false };
+        let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, guesses_code_page: false };
         SavedCsv::read(csv.as_bytes(), &expected).is_some()
     }
 

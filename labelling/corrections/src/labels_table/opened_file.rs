@@ -23,7 +23,7 @@ impl OpenedFile {
     pub fn warn_of_encoding(&self) -> Option<String> {
         (!self.is_unicode && !self.is_ascii).then(|| {
             format!(
-                "warning: {} is not UTF-8 and is read as Windows-1252; if letters look wrong, correct them and save it \
+                "warning: {} is not UTF-8, so its encoding is guessed; if letters look wrong, correct them and save it \
                  as UTF-8",
                 quorum_core::shell::path(&self.path)
             )

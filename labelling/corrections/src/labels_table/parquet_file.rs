@@ -5,14 +5,14 @@ use bytes::Bytes;
 use parquet::basic::{Compression, LogicalType, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::{ParquetError, Result};
+use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::reader::{FileReader, SerializedFileReader};
-use parquet::file::writer::SerializedFileWriter;
-use parquet::record::Field;
+use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::types::{Type, TypePtr};
-use quorum_data::dataset::ParquetType;
+use quorum_data::dataset::read_parquet_lines;
 use quorum_data::schema::{ColumnShape, ColumnType};
-use quorum_data::table::Cells;
+use quorum_data::table::{self, Cells};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -47,13 +47,8 @@ impl ParquetFile {
             };
             Some(ShapedColumn { name: field.name().to_owned(), shape })
         };
-        let known = schema.get_fields().iter().filter_map(find_known).collect();
-        let own = schema.get_fields().iter().filter(|field| find_known(field).is_some());
-        let declared = ParquetType::new(schema);
-        let read_cell = |(name, field): (&String, &Field)| (name.clone(), value(field, declared.find_child(name)));
-        for row in reader.get_row_iter(Some(with_fields(schema, own.cloned().collect())?))? {
-            lines.push(row?.get_column_iter().map(read_cell).collect());
-        }
+        let known: Vec<ShapedColumn> = schema.get_fields().iter().filter_map(find_known).collect();
+        lines.extend(read_parquet_lines(bytes.clone(), |name| known.iter().any(|column| column.name == name))?);
         Ok(Self { bytes, reader, known, lines: lines.clone() })
     }
 
@@ -68,29 +63,20 @@ impl ParquetFile {
         let changed = Vec::from_iter(self.known.iter().filter(differs));
         let mut writer = self.writer(&changed)?;
         let mut rest = lines;
-        for old in self.reader.metadata().row_groups() {
-            let rows = old.num_rows().unsigned_abs();
-            let lines = rest.split_off(..rows as usize).unwrap_or_default();
+        for old in self.reader.metadata().row_groups().iter().filter(|group| group.num_rows() > 0) {
+            let lines = rest.split_off(..old.num_rows().unsigned_abs() as usize).unwrap_or_default();
             let mut group = writer.next_row_group()?;
-            let mut written = None;
-            for (at, chunk) in old.columns().iter().enumerate() {
-                // An object or a list has a chunk for each plain value in it.
-                let name = old.schema_descr().get_column_root(at).name();
-                if let Some(column) = changed.iter().find(|column| column.name == name) {
-                    if written.replace(name) != Some(name) {
-                        to_cells(column, lines).write_to(&mut group)?;
+            for name in self.list_columns() {
+                match changed.iter().find(|column| column.name == name) {
+                    Some(column) => {
+                        let (bytes, file) = encode_column(column, lines)?;
+                        file.metadata()
+                            .row_groups()
+                            .iter()
+                            .try_for_each(|new| copy_column(name, &bytes, new, &mut group))?;
                     }
-                    continue;
+                    None => copy_column(name, &self.bytes, old, &mut group)?,
                 }
-                let copy = ColumnCloseResult {
-                    bytes_written: chunk.compressed_size().unsigned_abs(),
-                    rows_written: rows,
-                    metadata: chunk.clone(),
-                    bloom_filter: None,
-                    column_index: None,
-                    offset_index: None,
-                };
-                group.append_column(&self.bytes, copy)?;
             }
             group.close()?;
         }
@@ -101,9 +87,7 @@ impl ParquetFile {
     pub fn warn_of_noted_types(&self) -> Option<String> {
         let metadata = self.reader.metadata().file_metadata();
         let fields = metadata.schema().get_fields();
-        let is_retyped = |column: &&ShapedColumn| {
-            to_cells(column, &[]).declare(&column.name).is_ok_and(|own| !fields.contains(&own))
-        };
+        let is_retyped = |column: &&ShapedColumn| declare(column).is_ok_and(|own| !fields.contains(&own));
         let retyped = self.known.iter().find(is_retyped)?;
         let pandas = metadata.key_value_metadata()?.iter().find(|note| note.key == "pandas");
         let pandas: Value = pandas.and_then(|note| note.value.as_ref()?.parse().ok()).unwrap_or_default();
@@ -129,7 +113,7 @@ impl ParquetFile {
         let mut fields = Vec::new();
         for field in old.schema().get_fields() {
             let new = match changed.iter().find(|column| column.name == field.name()) {
-                Some(column) => to_cells(column, &[]).declare(&column.name)?,
+                Some(column) => declare(column)?,
                 None => field.clone(),
             };
             if count_leaves(&new) < count_leaves(field) {
@@ -163,30 +147,40 @@ fn with_fields(schema: &Type, fields: Vec<TypePtr>) -> Result<Type> {
     Type::group_type_builder(schema.name()).with_fields(fields).build()
 }
 
-fn value(field: &Field, declared: ParquetType) -> Value {
-    match field {
-        Field::Null => Value::Null,
-        Field::Str(text) => text.as_str().into(),
-        Field::Bytes(bytes) => String::from_utf8_lossy(bytes.data()).into(),
-        Field::Double(number) => Value::from(*number),
-        // By way of the decimal text, to avoid spurious digits.
-        Field::Float(number) => number.to_string().parse().unwrap_or(f64::from(*number)).into(),
-        Field::Group(row) => row
-            .get_column_iter()
-            .map(|(key, inner)| (key.clone(), read_inner(inner, declared.find_child(key))))
-            .collect(),
-        Field::ListInternal(list) => list.elements().iter().map(|item| read_inner(item, declared)).collect(),
-        other => declared.format_time(other).unwrap_or_else(|| other.to_string()).into(),
-    }
+/// A file with this column alone, and its reader.
+fn encode_column(column: &ShapedColumn, lines: &[Line]) -> Result<(Bytes, SerializedFileReader<Bytes>)> {
+    let bytes = Bytes::from(table::encode(&[(&column.name, to_cells(column, lines))])?);
+    Ok((bytes.clone(), SerializedFileReader::new(bytes)?))
 }
 
-fn read_inner(field: &Field, declared: ParquetType) -> Value {
-    match *field {
-        Field::Bool(truth) => truth.into(),
-        Field::Int(number) => number.into(),
-        Field::Long(number) => declared.format_time(field).map_or(number.into(), Value::from),
-        _ => value(field, declared),
+/// The column's entry in a schema, as `label` writes it.
+fn declare(column: &ShapedColumn) -> Result<TypePtr> {
+    let (_, file) = encode_column(column, &[])?;
+    let field = file.metadata().file_metadata().schema().get_fields().first().cloned();
+    field.ok_or_else(|| ParquetError::General(format!("`{}` has no type", column.name)))
+}
+
+/// Copies a column from a row group of `file`. An object or a list has a chunk for each plain value in it.
+fn copy_column(
+    name: &str,
+    file: &Bytes,
+    from: &RowGroupMetaData,
+    to: &mut SerializedRowGroupWriter<'_, Vec<u8>>,
+) -> Result<()> {
+    for chunk in
+        from.columns().iter().filter(|chunk| chunk.column_path().parts().first().is_some_and(|own| own == name))
+    {
+        let copy = ColumnCloseResult {
+            bytes_written: chunk.compressed_size().unsigned_abs(),
+            rows_written: from.num_rows().unsigned_abs(),
+            metadata: chunk.clone(),
+            bloom_filter: None,
+            column_index: None,
+            offset_index: None,
+        };
+        to.append_column(file, copy)?;
     }
+    Ok(())
 }
 
 /// A column's cells. Those that another tool has stored as text get the column's type back.

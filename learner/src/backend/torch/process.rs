@@ -3,6 +3,7 @@
 use super::channel::{Channel, Failure};
 use crate::collective::{CollectiveError, Interrupt, Timeout};
 use crate::error::LearnerError;
+use quorum_cluster::os::Signal;
 use quorum_cluster::process::{Child, ask, dies_with_us, poll_for, python};
 use quorum_engine::{Device, Devices};
 use serde::Deserialize;
@@ -84,7 +85,7 @@ impl Python {
         let (checkpoints, stdout) = Channel::pair(timeout).map_err(start_error)?;
         let mut command = build_command("serve", devices)?;
         command.stdin(stdin).stdout(stdout).env("OMP_NUM_THREADS", threads.to_string());
-        dies_with_us(&mut command, libc::SIGKILL);
+        dies_with_us(&mut command, Signal::KILL);
         let child = Child::spawn(&mut command).map_err(start_error)?.into();
         Ok(Self { child, requests, checkpoints: checkpoints.into(), outage, fencing_delay, broken: false.into() })
     }

@@ -1,6 +1,7 @@
 //! Scored choices, the pool stage and `--recipe adapt`, in whole runs of the tiny SmolVLM fixture and of the bundled
 //! model.
 
+mod accepted_rows;
 mod documents;
 mod endpoint;
 mod fields;

@@ -59,8 +59,8 @@ fn its_settings_and_its_review_guide_a_new_run_under_todays_rules() {
     stdout(&mut folder.command(&format!("label --config {CONFIG} --known-labels labels.csv.run --to now.csv")));
     let mut corrections = 0;
     for (then, now) in read_lines(&folder, "again.csv").iter().zip_eq(read_lines(&folder, "now.csv")) {
-        let is_by_person = |field: &&String| then.get(&format!("{field}_source")).is_some_and(|cell| cell == "a person");
-        for field in then.keys().filter(is_by_person) {
+        let Some((_, fields)) = then["source"].as_str().unwrap().split_once("a person: ") else { continue };
+        for field in fields.split(", ").filter(|field| then.contains_key(*field)) {
             assert_eq!(now[field], then[field], "`{field}` of {}", then["image"]);
             corrections += 1;
         }

@@ -122,7 +122,7 @@ fn an_identifier_in_a_float_votes_only_with_all_its_digits() {
 fn a_guessed_encoding_is_reported_and_an_unlikely_one_refused() {
     let folder = prepare(1);
     std::fs::write(folder.at("votes.csv"), b"image,code,note\n0.png,old,\xe9\n").unwrap();
-    assert_says(&folder.run(&format!("{LABEL} --voter votes.csv --to out.csv")).unwrap(), "read as Windows-1252");
+    assert_says(&folder.run(&format!("{LABEL} --voter votes.csv --to out.csv")).unwrap(), "is not UTF-8");
     let written = folder.read("out.csv");
     let (before, after) = written.split_once("old").unwrap();
     let export = |typed: &[u8]| {
@@ -130,7 +130,7 @@ fn a_guessed_encoding_is_reported_and_an_unlikely_one_refused() {
         folder.run("export out.csv --to out.jsonl")
     };
     assert_says(&export(b"\xc8\xe2\xe0\xed").unwrap_err(), "save it as UTF-8");
-    assert_says(&export(b"Dvo\xf8\xe1k").unwrap(), "read as Windows-1252");
+    assert_says(&export(b"Dvo\xf8\xe1k").unwrap(), "is not UTF-8");
 }
 
 #[test]

@@ -5,13 +5,13 @@ use super::cells::list_caveats;
 use super::pairs::Comparison;
 use crate::answers::results::Mean;
 use crate::answers::rows::Row;
+use quorum_core::text::{Column, write_table};
 use quorum_data::Dataset;
 use quorum_data::schema::{InputRow, Schema};
 use quorum_votes::evaluate::Gain;
 use quorum_votes::inputs::RunInputs;
 use serde::Serialize;
 use std::collections::HashSet;
-use std::fmt::Write;
 
 /// The result on one field. Its interval is not widened for further looks or for the number of fields.
 #[derive(Debug, Serialize)]
@@ -94,11 +94,13 @@ pub(super) fn format_table(fields: &[FieldResult]) -> String {
     if fields.is_empty() {
         return String::new();
     }
-    let width = fields.iter().map(|field| field.name.chars().count()).fold("field".len(), usize::max);
-    let mut out = format!("{:width$}  differ  judged  wins  losses  change, points\n", "field");
+    let mut rows = vec![["field", "differ", "judged", "wins", "losses", "change, points"].map(str::to_owned)];
     for FieldResult { name, differing, judged, wins, losses, gain, .. } in fields {
-        // Writing to a String cannot fail.
-        let _ = writeln!(out, "{name:width$}  {differing:>6}  {judged:>6}  {wins:>4}  {losses:>6}  {gain}");
+        let [differing, judged, wins, losses] = [differing, judged, wins, losses].map(ToString::to_string);
+        rows.push([name.clone(), differing, judged, wins, losses, gain.to_string()]);
     }
+    let mut out = String::new();
+    let count = Column::Right(0);
+    write_table(&mut out, &[Column::Left(0), count, count, count, count, Column::Left(0)], 2, &rows);
     out + "\n"
 }

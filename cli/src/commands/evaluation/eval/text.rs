@@ -3,6 +3,7 @@
 use crate::answers::results::{EvalSummary, Mean, SubsetMetrics};
 use console::{Alignment, measure_text_width, pad_str};
 use quorum_cluster::foreign::printable;
+use quorum_core::text::{Column, write_table};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -34,13 +35,13 @@ pub(super) fn format_summary(summary: &EvalSummary, terminal_width: usize) -> St
     let judge = summary.judge.as_ref().map_or_else(String::new, |judge| format!("judged by {judge}\n"));
     // Writing to a String cannot fail.
     let _ = writeln!(out, "{}\non {}\n{judge}", summary.model, summary.test);
-    let against = if summary.change.is_some() { "    change, paired" } else { "" };
-    let _ = writeln!(out, "{:<30}  {:>19}{against}", format!("accuracy, % (n = {})", summary.all.n), "[95 % interval]");
-    for (key, name) in rows.iter().filter(|(key, _)| summary.all.figures.contains_key(key)) {
-        let change =
-            summary.change.as_ref().map_or_else(String::new, |change| format!("  {:>16}", format_change(change, key)));
-        let _ = writeln!(out, "{name:<30}  {:>19}{change}", format_mean(&summary.all, key));
+    let against = if summary.change.is_some() { "change, paired" } else { "" };
+    let mut table = vec![[format!("accuracy, % (n = {})", summary.all.n), "[95 % interval]".into(), against.into()]];
+    for (key, name) in rows.into_iter().filter(|(key, _)| summary.all.figures.contains_key(key)) {
+        let change = summary.change.as_ref().map_or_else(String::new, |change| format_change(change, key));
+        table.push([name, format_mean(&summary.all, key), change]);
     }
+    write_table(&mut out, &[Column::Left(30), Column::Right(19), Column::Right(16)], 2, &table);
 
     if let Some(reason) = summary.not_comparable {
         let _ = writeln!(out, "\nchange: not comparable, because {reason}");

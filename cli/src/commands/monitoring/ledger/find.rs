@@ -6,6 +6,7 @@ use clap::Args;
 use quorum_cluster::foreign::printable;
 use quorum_coordinator::web::search::Needle;
 use quorum_core::text::count;
+use quorum_core::text::{Column, write_table};
 use quorum_core::vote::{Outcome, VoteRecord};
 use serde::Serialize;
 use std::fmt::Write;
@@ -64,21 +65,20 @@ pub(super) fn list(run: &RecordedRun, options: &FindOptions) -> anyhow::Result<S
         return Ok(format!("no such group in {}\n", count(run.steps.end, "step")));
     }
 
-    let mut out = format!(
-        "{:>6} {:>6} {:>7}  {:<15} {:>9}  answer, image, question\n",
-        "step", "prompt", "row", "outcome", "agreement"
-    );
+    let header = ["step", "prompt", "row", " outcome", "agreement", " answer, image, question"];
+    let mut rows = vec![header.map(str::to_owned)];
     for FoundGroup { step, slot, row, outcome, agreement, answer, question } in found {
         let answer = excerpt(answer.as_deref().unwrap_or("(none)"));
         let image = run.inputs.prompt_record(row).and_then(|record| run.image_names(record));
         let image = image.map_or_else(String::new, |name| excerpt(&name) + "  ");
         let question = excerpt(question.unwrap_or("(question unavailable)"));
-        writeln!(
-            out,
-            "{step:>6} {slot:>6} {row:>7}  {outcome:<15} {:>7.0} %  {answer}  {image}{question}",
-            100.0 * agreement
-        )?;
+        let agreement = format!("{:.0} %", 100.0 * agreement);
+        let texts = format!(" {answer}  {image}{question}");
+        rows.push([step.to_string(), slot.to_string(), row.to_string(), format!(" {outcome}"), agreement, texts]);
     }
+    let mut out = String::new();
+    let numbers = [6, 6, 7].map(Column::Right);
+    write_table(&mut out, &[numbers, [Column::Left(16), Column::Right(9), Column::Left(0)]].concat(), 1, &rows);
     if has_more {
         writeln!(out, "{MORE}")?;
     }

@@ -3,6 +3,7 @@
 use super::result::ProbeResult;
 use quorum_core::probe::votes::VoteKnowledge;
 use quorum_core::probe::{Forecast, Outlook};
+use quorum_core::text::{Column, write_table};
 use quorum_core::text::{count, duration, hanging};
 use std::fmt::Write;
 
@@ -36,9 +37,8 @@ fn write_histogram(out: &mut String, forecast: &Forecast) {
 fn write_measures(out: &mut String, result: &ProbeResult) {
     let forecast = &result.forecast;
     let percent = |share: f64| format!("{:.0} %", 100.0 * share);
-    let mut row = |name: &str, value: String| {
-        let _ = writeln!(out, "{name:<44}{value:>9}");
-    };
+    let mut rows = Vec::new();
+    let mut row = |name: &str, value: String| rows.push([name.to_owned(), value]);
     row("groups with non-zero advantage", percent(forecast.teach));
     row("responses without an answer", percent(forecast.missing));
     row("truncated at rollout.max_new_tokens", percent(forecast.truncated));
@@ -50,6 +50,7 @@ fn write_measures(out: &mut String, result: &ProbeResult) {
     if let Some(right) = result.right {
         row("pseudo-label accuracy (non-zero advantage)", percent(right));
     }
+    write_table(out, &[Column::Left(44), Column::Right(8)], 1, &rows);
 }
 
 /// Where a vote differs from the greedy answer, it has something to teach, for better or worse.

@@ -28,12 +28,12 @@ use quorum_coordinator::service::{Sockets, bind};
 use quorum_coordinator::trace::TraceOptions;
 use quorum_core::config::{OnTrip, RunConfig};
 use quorum_core::shell;
+use quorum_core::text::REWIND_ADVICE;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
 use quorum_preflight::prepare::{
     BIASED, PrepareError, Prepared, RunRequest, configuration, is_biased, prepare, prepare_checked, schema,
 };
-use quorum_core::text::REWIND_ADVICE;
 use quorum_store::mirror::{self, Bucket, Mirror};
 use quorum_store::rundir::ENDPOINTS;
 use quorum_votes::inputs::RunInputs;

@@ -1,7 +1,5 @@
 //! The one guess of how a CSV file is laid out: its `sep=` line, its delimiter and its header row.
 
-use crate::dataset::formats::encoding::BOM;
-
 /// The usual delimiters, the likeliest first.
 pub(super) const DELIMITERS: &[u8] = b",;\t|";
 
@@ -44,8 +42,7 @@ pub(super) fn guess<Header, Rank: Ord, Error>(
 
 /// Excel takes the delimiter from a first line such as `sep=;`.
 fn find_declaration(start: &[u8]) -> Option<Split> {
-    let unmarked = start.strip_prefix(BOM).unwrap_or(start);
-    let (&delimiter, rest) = unmarked.strip_prefix(b"sep=")?.split_first()?;
+    let (&delimiter, rest) = start.strip_prefix(b"sep=")?.split_first()?;
     let ends_line = matches!(rest.first(), Some(b'\r' | b'\n'));
     ends_line.then_some(Split { delimiter, offset: start.len() - rest.len() })
 }

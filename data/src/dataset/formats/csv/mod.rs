@@ -6,8 +6,8 @@ mod saved;
 
 pub use saved::{CsvExpectation, SavedCsv, SavedRow};
 
-use super::encoding::TextFile;
 use super::grid::{self, HEADER_ROWS, Names};
+use super::text_file::TextFile;
 use super::{Header, Opened, Projection, Reread, Row, Sink, TableReader};
 use crate::dataset::OpenOptions;
 use crate::dataset::cells::Cell;

@@ -2,7 +2,7 @@
 //! quoting, so a stray quote mark would silently join rows: such a line is split at its delimiters instead.
 
 use crate::dataset::cells::Cell;
-use crate::dataset::formats::encoding::{At, BOM, TextFile};
+use crate::dataset::formats::text_file::{At, TextFile};
 use crate::fault::Fault;
 use csv::{ByteRecord, Reader, ReaderBuilder};
 use std::io::{self, BufReader, Chain, Read};
@@ -60,7 +60,7 @@ impl<'a> Records<'a> {
             Tee { from: text.reader(at.offset)?.chain(END), buffered: Vec::new(), most: dialect.max.max(MAX_HELD) };
         let reader =
             ReaderBuilder::new().has_headers(false).flexible(true).delimiter(dialect.delimiter).from_reader(tee);
-        Ok(Self { text, length: text.file()?.metadata()?.len(), dialect, reader, at, after_return: false })
+        Ok(Self { text, length: text.measure()?, dialect, reader, at, after_return: false })
     }
 
     fn advance(&mut self, bytes: &[u8]) {
@@ -81,8 +81,7 @@ impl<'a> Records<'a> {
         let buffered = &mut self.reader.get_mut().buffered;
         let rest = buffered.split_off(taken.min(buffered.len()));
         let raw = std::mem::replace(buffered, rest);
-        let mark = if before == 0 && raw.starts_with(BOM) { BOM.len() } else { 0 };
-        let (blank, raw) = raw.split_at(mark + raw.iter().skip(mark).take_while(|b| is_break(b)).count());
+        let (blank, raw) = raw.split_at(raw.iter().take_while(|b| is_break(b)).count());
         self.advance(blank);
         let start = self.at;
         let Dialect { delimiter, max } = self.dialect;

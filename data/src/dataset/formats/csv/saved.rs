@@ -1,8 +1,7 @@
 //! A CSV file that Quorum handed to a person, read whole and however a spreadsheet saved it.
 
 use super::dialect::{self, Candidate, DELIMITERS, Split};
-use crate::dataset::formats::encoding::{BOM, find_utf16, has_unknown_encoding};
-use encoding_rs::WINDOWS_1252;
+use quorum_core::encoding::{Encoding, UTF_8, guess_code_page};
 use std::borrow::Cow;
 use std::convert::Infallible;
 
@@ -11,8 +10,8 @@ pub struct CsvExpectation<'a> {
     pub is_header: &'a dyn Fn(&[String]) -> bool,
     /// The header is among this many first rows.
     pub header_rows: usize,
-    /// Whether a cell that is not UTF-8 is read as Windows-1252. Otherwise U+FFFD stands for its unreadable letters.
-    pub reads_windows_1252: bool,
+    /// Whether a cell that is not UTF-8 is read in a guessed code page. Otherwise U+FFFD stands for its unreadable letters.
+    pub guesses_code_page: bool,
 }
 
 pub struct SavedCsv {
@@ -21,8 +20,6 @@ pub struct SavedCsv {
     pub has_returns: bool,
     /// Whether the program that saved it needs a byte order mark to read UTF-8.
     pub needs_mark: bool,
-    /// Whether some cells seem to be neither Unicode nor Windows-1252.
-    pub has_unknown_encoding: bool,
     /// All but empty lines, with titles and a `sep=` line.
     pub rows: Vec<SavedRow>,
     /// The header's index in `rows`.
@@ -39,8 +36,9 @@ impl SavedCsv {
     /// Finds the encoding, the delimiter and the header. Returns `None` if no row is the expected header.
     pub fn read(bytes: &[u8], expected: &CsvExpectation) -> Option<Self> {
         let text = decode(bytes);
+        let code_page = if expected.guesses_code_page { guess_code_page(&text) } else { UTF_8 };
         let find_header = |split: Split| {
-            let mut first_rows = split_rows(&text, split.delimiter, expected).take(expected.header_rows);
+            let mut first_rows = split_rows(&text, split.delimiter, code_page).take(expected.header_rows);
             let header = first_rows.position(|row| (expected.is_header)(&row.cells));
             Ok::<_, Infallible>(header.map(|header| Candidate { header: (split.delimiter, header), rank: () }))
         };
@@ -51,8 +49,7 @@ impl SavedCsv {
             delimiter,
             has_returns: first_line.ends_with(b"\r"),
             needs_mark: *text != *bytes || str::from_utf8(bytes).is_err(),
-            has_unknown_encoding: has_unknown_encoding(&text),
-            rows: split_rows(&text, delimiter, expected).collect(),
+            rows: split_rows(&text, delimiter, code_page).collect(),
             header,
         })
     }
@@ -60,15 +57,14 @@ impl SavedCsv {
 
 /// The file in an ASCII-compatible encoding, without a byte order mark.
 fn decode(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let Some(encoding) = find_utf16(bytes) else { return bytes.strip_prefix(BOM).unwrap_or(bytes).into() };
-    let whole_units = &bytes[..bytes.len() - bytes.len() % 2];
-    let (text, _) = encoding.decode_with_bom_removal(whole_units);
-    text.into_owned().into_bytes().into()
+    match Encoding::for_bom(bytes) {
+        Some((encoding, _)) if encoding != UTF_8 => encoding.decode(bytes).0.into_owned().into_bytes().into(),
+        mark => bytes[mark.map_or(0, |(_, length)| length)..].into(),
+    }
 }
 
-fn split_rows(text: &[u8], delimiter: u8, expected: &CsvExpectation) -> impl Iterator<Item = SavedRow> {
+fn split_rows(text: &[u8], delimiter: u8, code_page: &'static Encoding) -> impl Iterator<Item = SavedRow> {
     let reader = csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text);
-    let reads_windows_1252 = expected.reads_windows_1252;
     let mut line = 1;
     let mut counted = 0;
     // Flexible reading of bytes from memory cannot fail.
@@ -79,7 +75,7 @@ fn split_rows(text: &[u8], delimiter: u8, expected: &CsvExpectation) -> impl Ite
         let start = position + breaks;
         line += (counted..start).filter(|&at| ends_line(text, at)).count();
         counted = start;
-        SavedRow { line, cells: record.iter().map(|cell| decode_cell(cell, reads_windows_1252)).collect() }
+        SavedRow { line, cells: record.iter().map(|cell| decode_cell(cell, code_page)).collect() }
     })
 }
 
@@ -91,22 +87,18 @@ fn ends_line(text: &[u8], at: usize) -> bool {
     }
 }
 
-/// Each cell is decoded alone: Excel passes the bytes of untouched cells through, and saves typed ones as Windows-1252.
-fn decode_cell(cell: &[u8], reads_windows_1252: bool) -> String {
-    if reads_windows_1252 && str::from_utf8(cell).is_err() {
-        let (text, _) = WINDOWS_1252.decode_without_bom_handling(cell);
-        return text.into_owned();
-    }
-    String::from_utf8_lossy(cell).into_owned()
+/// Each cell is decoded alone: Excel passes the bytes of untouched cells through, and saves typed ones in its code page.
+fn decode_cell(cell: &[u8], code_page: &'static Encoding) -> String {
+    str::from_utf8(cell).map_or_else(|_| code_page.decode_without_bom_handling(cell).0, Cow::Borrowed).into_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(bytes: &[u8], reads_windows_1252: bool) -> Option<SavedCsv> {
+    fn read(bytes: &[u8], guesses_code_page: bool) -> Option<SavedCsv> {
         let is_header = |cells: &[String]| cells.iter().any(|cell| cell == "label");
-        SavedCsv::read(bytes, &CsvExpectation { is_header: &is_header, header_rows: 3, reads_windows_1252 })
+        SavedCsv::read(bytes, &CsvExpectation { is_header: &is_header, header_rows: 3, guesses_code_page })
     }
 
     #[test]
@@ -120,7 +112,6 @@ mod tests {
                 text.clone().into_bytes(),
                 marked.clone().into_bytes(),
                 marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                 text.chars().map(|letter| letter as u8).collect(),
             ];
             for bytes in encoded {

@@ -3,6 +3,7 @@
 use crate::commands::monitoring::ledger::tally::{AccuracyCount, Tally};
 use quorum_core::RunConfig;
 use quorum_core::text::count;
+use quorum_core::text::{Column, write_table};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::ops::Range;
@@ -50,14 +51,10 @@ pub(super) fn format_totals(
         steps.end,
         count(recorded.responses, "response")
     );
-    // Writing to a String cannot fail.
-    if !is_own_rule {
-        let _ = writeln!(out, "{:<42}{:>12}{:>12}", "", "recorded", "would be");
-    }
-
+    let mut rows = Vec::from_iter((!is_own_rule).then(|| ["", "recorded", "would be"].map(str::to_owned)));
     let mut write_row = |name: &str, format_cell: &dyn Fn(&Tally) -> String| {
-        let last = if is_own_rule { String::new() } else { format!("{:>12}", format_cell(recomputed)) };
-        let _ = writeln!(out, "{name:<42}{:>12}{last}", format_cell(recorded));
+        let last = if is_own_rule { String::new() } else { format_cell(recomputed) };
+        rows.push([name.to_owned(), format_cell(recorded), last]);
     };
     write_row("groups with non-zero advantage", &|tally| percent(tally.share(tally.teaching)));
     write_row("groups dropped (no reward)", &|tally| percent(tally.share(tally.dropped)));
@@ -70,6 +67,7 @@ pub(super) fn format_totals(
             write_row(&format!("    {name} third of the steps"), &|tally| share(tally.thirds[third]));
         }
     }
+    write_table(&mut out, &[Column::Left(42), Column::Right(11)], 1, &rows);
     write_notes(&mut out, totals, is_own_rule, requested);
     out
 }
