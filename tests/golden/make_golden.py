@@ -16,7 +16,7 @@ from objective import AdamW, advantages, divisor, dpo, grpo, learning_rate
 
 HERE = Path(__file__).parent
 MODEL = HERE.parent / "fixtures/llama_text"
-FORBIDDEN = [0, 1, 3]  # every special token: <|endoftext|>, <|im_start|>, <repo_name>; but the stop token 2 may be drawn
+FORBIDDEN = [0, 1]  # the control tokens <|endoftext|> and <|im_start|>; the stop token 2 and the markup <repo_name> may be drawn
 STOP = 2
 QUESTION = json.loads((MODEL / "expected.json").read_text())["cases"][0]
 

@@ -180,9 +180,13 @@ impl RunInputs {
         self.blobs.get(hash).is_some_and(|blob| blob.stored.is_some())
     }
 
-    /// Like [`RunInputs::read_blob`], but logs an error and returns `None`.
+    /// Like [`RunInputs::read_blob`], but returns `None` for an error. It is logged unless the run is only looked at.
     pub fn blob(&self, hash: &str) -> Option<Arc<[u8]>> {
-        self.read_blob(hash).inspect_err(|error| tracing::warn!("{error}")).ok()?
+        let blob = self.read_blob(hash);
+        if let (Err(error), None) = (&blob, &self.accepted.train) {
+            tracing::warn!("{error}");
+        }
+        blob.ok()?
     }
 
     /// An image or side file by content hash. Blocks while an image is read from disk.

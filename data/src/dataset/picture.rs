@@ -56,6 +56,8 @@ pub(super) fn images(column: &str, cell: &Cell) -> Result<Option<Vec<ImageCell>>
 
 fn collect(column: &str, cell: &Cell, found: &mut Vec<ImageCell>) -> Result<(), Fault> {
     let other = || wrong(column, "must hold a path, an image in base64, {\"path\": …}, or a list of these");
+    let is_empty_struct = matches!(cell, Cell::Map(_)) && cell.is_missing();
+    let cell = if is_empty_struct { &Cell::Null } else { cell };
     match &*cell.parsed() {
         // Lists are padded with nulls to one length.
         Cell::Null if !found.is_empty() => {}

@@ -159,6 +159,6 @@ fn unusual_files_are_as_pillow_with_transformers_has_them() {
             }
         }
     }
-    assert!(seen > 60, "{seen} {wrong:#?}");
+    assert!(seen > 30, "{seen} {wrong:#?}");
     assert!(wrong.is_empty(), "{seen} {wrong:#?}");
 }

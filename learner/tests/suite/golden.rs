@@ -111,7 +111,8 @@ fn compare(case: &Value, outcome: &Outcome, model: &Checkpoint) {
 #[test]
 fn every_setting_does_what_another_implementation_says() {
     let golden = golden();
-    let model = Checkpoint::open(&learning::support::fixture(MODEL)).unwrap();
+    let model =
+        Checkpoint::open(&learning::support::fixture(MODEL)).unwrap().configured(&RunConfig::default()).unwrap();
     let encoded = model.processor.encode_prompt(golden["text"].as_str().unwrap(), &[]).unwrap();
     assert_eq!(serde_json::json!(encoded.ids), golden["ids"]);
     let paraphrases = [golden["paraphrase"].as_str().unwrap().to_owned()];

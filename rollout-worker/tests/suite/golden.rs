@@ -20,7 +20,7 @@ fn golden() -> Value {
 
 fn checkpoint() -> Arc<Checkpoint> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/llama_text");
-    Arc::new(Checkpoint::open(&path).unwrap())
+    Arc::new(Checkpoint::open(&path).unwrap().configured(&RunConfig::default()).unwrap())
 }
 
 fn work(golden: &Value, lease: &Value, prompt_index: u32) -> LeasedPrompt {

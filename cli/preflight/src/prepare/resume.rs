@@ -12,6 +12,7 @@ use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
 use quorum_store::opening::AcceptedData;
 use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
 use quorum_store::upgrade::{self, LOADER};
+use quorum_votes::inputs::RunInputs;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -39,7 +40,11 @@ impl Stored {
         Ok(Self { config: config::to_toml(config)?, ..self })
     }
 
+    /// `None` also if another release has read the data, which is then checked and hashed anew.
     pub(super) fn read_accepted_rows(&self, config: &RunConfig) -> Option<AcceptedData> {
+        if upgrade::is_of_earlier_release(&self.meta) {
+            return None;
+        }
         AcceptedData::read(&self.path, &self.run_id, &config.data)
     }
 
@@ -155,7 +160,7 @@ pub fn check(stored: &Stored, request: &RunRequest, config: RunConfig) -> Result
     refuse_unusable_settings(stored, request, &config)?;
     let config = same_configuration(stored, config)?;
     let opened = open_inputs(config.clone(), Some(stored), None, request)?;
-    same_content(stored, &opened.inputs.config, &opened.hashes)?;
+    same_content(stored, &opened.inputs, &opened.hashes)?;
     Ok(config)
 }
 
@@ -292,7 +297,7 @@ fn flat(table: &Table) -> BTreeMap<String, Value> {
 }
 
 /// Fails if model or data changed since the run began.
-pub(crate) fn same_content(stored: &Stored, config: &RunConfig, hashes: &Hashes) -> Result<(), PrepareError> {
+pub(crate) fn same_content(stored: &Stored, inputs: &RunInputs, hashes: &Hashes) -> Result<(), PrepareError> {
     for (key, hash) in hashes {
         let name = match *key {
             "model_files" | "side_files" | "frozen_sha256" => "model.path",
@@ -300,7 +305,7 @@ pub(crate) fn same_content(stored: &Stored, config: &RunConfig, hashes: &Hashes)
             _ => "data.test",
         };
         if let Some(then) = stored.meta.get(*key).filter(|then| *then != hash) {
-            if !stored.is_sample_only() && upgrade::explains_other_digest(&stored.path, &stored.meta, config, key) {
+            if !stored.is_sample_only() && upgrade::explains_other_digest(&stored.path, &stored.meta, inputs, key) {
                 continue;
             }
             if *key == "fonts" {

@@ -118,7 +118,7 @@ pub async fn prepare_checked(
     let path = Path::new(&inputs.config.run.dir);
     let dir = if is_resumed { RunDir::open(path)? } else { RunDir::create(path)? };
     if let Some(stored) = &stored {
-        resume::same_content(stored, &inputs.config, &hashes)?;
+        resume::same_content(stored, &inputs, &hashes)?;
         notes.extend(resume::behind(stored)?);
     }
     let is_upgraded = trains && is_resumed && upgrade::adopt_unfinished_run(&dir, &inputs, &hashes, &mut notes).await?;

@@ -12,7 +12,7 @@ use quorum_core::text::count;
 use quorum_preflight::prepare::{RunRequest, configuration, resume};
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{CONFIG, REPORT, RunDir};
-use quorum_store::upgrade::LOADER;
+use quorum_store::upgrade::{self, LOADER};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -32,11 +32,12 @@ pub struct ExtendOptions {
 pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<ExitCode> {
     let dir = &options.run_dir;
     let runtime = start_single_threaded_runtime()?;
-    let longer = runtime.block_on(extend_run(&run, dir, options.steps))?;
+    let workers = options.workers.unwrap_or(run.workers);
+    let longer = runtime.block_on(extend_run(&run, dir, options.steps, workers > 0))?;
     drop(runtime);
     logging::notify(&describe_extension(dir, &longer));
 
-    match options.workers.unwrap_or(run.workers) {
+    match workers {
         0 => {
             logging::notify(&format!("resume with: quorum resume {}", shell::path(dir)));
             Ok(ExitCode::SUCCESS)
@@ -47,7 +48,7 @@ pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<Ex
 
 /// Writes the extended configuration to the ledger, which is authoritative, then to its file.
 /// If interrupted in between, the same command finishes it.
-async fn extend_run(run: &RunOptions, dir: &Path, steps: u64) -> anyhow::Result<RunConfig> {
+async fn extend_run(run: &RunOptions, dir: &Path, steps: u64, resumes: bool) -> anyhow::Result<RunConfig> {
     let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
     let meta = Ledger::inspect(&run_dir.ledger())?.meta;
@@ -68,7 +69,8 @@ async fn extend_run(run: &RunOptions, dir: &Path, steps: u64) -> anyhow::Result<
     let longer = if is_ledger_extended { ledger_config.clone() } else { extend_config(&ledger_config, steps, dir)? };
     file_config.run.steps = longer.run.steps;
     file_config.run.extended_from = longer.run.extended_from.clone();
-    if run.gives_settings() {
+    // What would make the resume fail must not leave a finished run unfinished.
+    if run.gives_settings() || resumes || upgrade::is_of_earlier_release(&meta) {
         file_config = apply_settings(run, dir, &longer).context("no step was added")?;
     }
     let new_text = config::to_toml(&file_config)?;

@@ -36,8 +36,8 @@ impl StoredReply {
         }
     }
 
-    /// Whether a reply under a key with a token limit makes a request needless. Such a reply may be empty, may be a cut-off one
-    /// stored as a refusal, and was not asked to be short.
+    /// Whether a reply under a key with a token limit makes a request needless. Such a reply may be empty, may be a
+    /// cut-off one stored as a refusal, and was not asked to be short.
     pub fn is_still_usable(&self, prompt: &Prompt) -> bool {
         match self {
             Self::Response(_) if prompt.is_short() => self.to_ballot(prompt).answer().is_some(),

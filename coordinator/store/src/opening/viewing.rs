@@ -4,6 +4,7 @@ use super::PrepareError;
 use super::accepted::open_accepted_rows;
 use super::data::{attach_labels, open_to_look};
 use crate::ledger::History;
+use crate::rundir::ROWS;
 use crate::upgrade;
 use quorum_core::config::{self, RunConfig};
 use quorum_data::Dataset;
@@ -37,7 +38,7 @@ pub fn open_for_viewing(
 
     if let Some(rows) = &accepted.train {
         let mut train = no_rows();
-        if reads_labels {
+        if reads_labels || has_newer_labels(dir, history, &config.data.train_labels) {
             train = rows.to_dataset();
             attach_labels(&mut train, &config.data);
         }
@@ -62,8 +63,16 @@ pub fn open_for_viewing(
     Ok(ViewedRun { inputs: to_inputs(no_rows()), note: Some(note) })
 }
 
-/// Whether `data` has the digest of the run's training data. That is comparable only if the run skipped no rows, because
-/// those are not known here.
+/// Whether `labels` is another file than the run began with, or has been saved since the run stored its rows.
+fn has_newer_labels(dir: &Path, history: &History, labels: &str) -> bool {
+    let read_time = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    let Some(saved) = read_time(Path::new(labels)) else { return false };
+    let is_its_own = history.meta.get("config").is_some_and(|settings| settings.contains(labels));
+    !is_its_own || Some(saved) > read_time(&dir.join(ROWS))
+}
+
+/// Whether `data` has the digest of the run's training data. That is comparable only if the run skipped no rows,
+/// because those are not known here.
 pub fn may_have_the_same_rows(history: &History, data: &Dataset) -> bool {
     let is_comparable = history.meta.get("set_aside").is_some_and(|rows| rows == "0");
     !is_comparable || history.meta.get("data_shown").is_none_or(|digest| *digest == data.shown_digest())

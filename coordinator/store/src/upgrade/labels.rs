@@ -1,7 +1,7 @@
 //! Finds the rows that an earlier release labelled, where their data reads differently now.
 
 use super::PastRun;
-use super::release::may_read_differently;
+use super::release::may_be_same_question;
 use crate::row_keys::{RowIndex, RowKey};
 use quorum_core::RunConfig;
 use quorum_data::schema::{CellNumber, Schema};
@@ -35,10 +35,13 @@ pub fn match_labelled_rows(run: &PastRun, rows: &RowIndex, config: &RunConfig, d
     let given = &config.data;
     let asks_the_same =
         own.template == given.template && own.question_column == given.question_column && own.schema == given.schema;
-    if !asks_the_same || !may_read_differently(run.dir, &run.history.meta, &given.train) {
+    let times = run.read_file_times();
+    if !asks_the_same || !times.may_read_differently(&given.train) {
         return Vec::new();
     }
 
+    let is_own_data = own.train == given.train && times.are_unchanged(&given.train);
+    let has_same_questions = is_own_data || data.schema().is_some();
     let present = RowIndex::new(RowKey::list(data));
     let lost = group_by_image(rows.keys().filter(|key| present.by_item(&key.item).is_none()));
     let new = group_by_image(present.keys().filter(|key| rows.by_item(&key.item).is_none()));
@@ -48,6 +51,8 @@ pub fn match_labelled_rows(run: &PastRun, rows: &RowIndex, config: &RunConfig, d
         for (place, then) in lost.iter().enumerate() {
             // The fields of an image, and the questions about it, keep their order.
             let in_place = new.get(place).filter(|_| new.len() == lost.len());
+            let in_place =
+                in_place.filter(|now| has_same_questions || may_be_same_question(&then.question, &now.question));
             let now = new.iter().find(|now| now.question == then.question).or(in_place);
             aliases.extend(now.map(|now| Alias { then: (*then).clone(), now: (*now).clone() }));
         }
@@ -57,14 +62,20 @@ pub fn match_labelled_rows(run: &PastRun, rows: &RowIndex, config: &RunConfig, d
 
 /// Adds the run's `rows` whose image is still in its file, although Quorum no longer reads it as part of `data`.
 pub fn add_unread_rows(run: &PastRun, rows: &RowIndex, data: &mut Dataset) {
-    if !may_read_differently(run.dir, &run.history.meta, &data.path().to_string_lossy()) {
+    let times = run.read_file_times();
+    let places = data.path().to_string_lossy();
+    if !times.may_read_differently(&places) {
         return;
     }
+    // The user may have deleted a row from a table, and left its image.
+    let is_unedited = data.is_image_folder() || data.path().is_file() && times.are_unchanged(&places);
+    let skipped = HashSet::<_>::from_iter(data.skipped().iter().map(|row| row.images.join("; ")));
+    let is_still_there = |key: &&RowKey| key.image.as_ref().is_some_and(|name| is_unedited || skipped.contains(name));
     let schema_prompt = data.schema().map(Schema::prompt);
     let mut records = data.input_rows().records().to_vec();
     let mut present: HashSet<Option<String>> = records.iter().map(Record::image_hash).collect();
     let mut next_row = records.last().map_or(0, |record| record.row + 1);
-    for key in rows.keys().filter(|key| key.image_hash.is_some()) {
+    for key in rows.keys().filter(is_still_there) {
         if present.contains(&key.image_hash) {
             continue;
         }

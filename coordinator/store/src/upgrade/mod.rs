@@ -22,7 +22,7 @@ mod younger;
 pub use digests::choose_digest;
 pub use keys::{identify_pair_by_position, list_limited_requests};
 pub use labels::{Alias, add_unread_rows, match_labelled_rows, name_fields};
-pub use release::{PastRun, has_fixed_labels, mark_release};
+pub use release::{PastRun, has_fixed_labels, is_of_earlier_release, mark_release};
 pub use results::rename_fields;
 pub use row_keys::{KNOWN_BY_NAME, KnownRows};
 pub use settings::{LOADER, list_kept_settings};

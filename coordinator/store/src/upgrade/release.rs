@@ -6,12 +6,16 @@ use quorum_core::RunConfig;
 use quorum_core::config::{self, sources};
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 /// The ledger's key for the release that a run began or went on with. Releases up to 0.4.0 did not write it.
 const RELEASE: &str = "release";
 const THIS_RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The version of `data.rules` in 0.4.0.
 const LAST_DATA_RULES: i64 = 8;
+
+/// A run and its data that are restored from a copy get their times in any order, but within this span.
+const COPYING: Duration = Duration::from_secs(10);
 
 /// A stored run of any release.
 #[derive(Clone, Copy)]
@@ -22,12 +26,19 @@ pub struct PastRun<'a> {
     pub config: &'a RunConfig,
 }
 
+impl PastRun<'_> {
+    pub(super) fn read_file_times(&self) -> FileTimes {
+        FileTimes::new(self.dir, &self.history.meta)
+    }
+}
+
 /// The write that makes a run one of this release.
 pub fn mark_release() -> Write {
     Write::Meta { key: RELEASE, value: THIS_RELEASE.to_owned() }
 }
 
-pub(super) fn is_of_earlier_release(meta: &BTreeMap<String, String>) -> bool {
+/// Whether the run with this metadata has not yet been trained by this release.
+pub fn is_of_earlier_release(meta: &BTreeMap<String, String>) -> bool {
     meta.get(RELEASE).is_none_or(|release| release != THIS_RELEASE)
 }
 
@@ -43,18 +54,53 @@ pub(super) fn read_data_rules(settings: &toml::Table) -> i64 {
     config::at(settings, "data.rules").and_then(toml::Value::as_integer).unwrap_or(unnamed)
 }
 
-/// Whether Quorum, and not the user, may be why the data at `place` gives other rows than the run in `dir` had.
-pub(super) fn may_read_differently(dir: &Path, meta: &BTreeMap<String, String>, place: &str) -> bool {
-    if !is_of_earlier_release(meta) {
-        return false;
-    }
-    let settings = meta.get("config").and_then(|text| text.parse().ok()).unwrap_or_default();
-    read_data_rules(&settings) < LAST_DATA_RULES || is_older_than_ledger(dir, place)
+/// What the times of files say about who changed a run's rows: the user, or a newer release.
+pub(super) struct FileTimes {
+    /// A file that was saved later has been changed by the user. `None` for a run of this release.
+    deadline: Option<SystemTime>,
+    /// Whether the run had other rules and has been copied elsewhere, which may have renewed all times.
+    is_unknown: bool,
 }
 
-fn is_older_than_ledger(dir: &Path, place: &str) -> bool {
-    let read_time = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
-    let Some(written) = read_time(&dir.join(LEDGER)) else { return false };
-    let is_older = |place: &String| read_time(sources::strip_split(place)).is_some_and(|time| time <= written);
-    sources::split(place).iter().all(is_older)
+impl FileTimes {
+    pub fn new(dir: &Path, meta: &BTreeMap<String, String>) -> Self {
+        let settings = meta.get("config").and_then(|text| text.parse().ok()).unwrap_or_default();
+        let has_other_rules = read_data_rules(&settings) < LAST_DATA_RULES;
+        let first_dir = config::at(&settings, "run.dir").and_then(toml::Value::as_str).unwrap_or_default();
+        let has_moved = Path::new(first_dir).canonicalize().ok() != dir.canonicalize().ok();
+        let leeway = if has_other_rules { COPYING } else { Duration::ZERO };
+        // Every command that writes to the ledger renews its other times.
+        let began = dir.join(LEDGER).metadata().and_then(|ledger| ledger.created().or_else(|_| ledger.modified()));
+        let written = began.ok().filter(|_| is_of_earlier_release(meta));
+        Self { deadline: written.map(|time| time + leeway), is_unknown: has_other_rules && has_moved }
+    }
+
+    /// Whether the file or folder is as an earlier release last saw it.
+    pub fn is_unchanged(&self, path: &Path) -> bool {
+        read_time(path).zip(self.deadline).is_some_and(|(saved, deadline)| saved <= deadline)
+    }
+
+    /// The same for each place in the value of a key such as `data.train`.
+    pub fn are_unchanged(&self, places: &str) -> bool {
+        sources::split(places).iter().all(|place| self.is_unchanged(sources::strip_split(place)))
+    }
+
+    pub fn may_be_unchanged(&self, path: &Path) -> bool {
+        self.is_unknown || self.is_unchanged(path)
+    }
+
+    /// Whether a newer release, and not the user, may be why these places give other rows than the run had.
+    pub fn may_read_differently(&self, places: &str) -> bool {
+        self.is_unknown || self.are_unchanged(places)
+    }
+}
+
+fn read_time(path: &Path) -> Option<SystemTime> {
+    path.metadata().and_then(|file| file.modified()).ok()
+}
+
+/// Whether two questions may be readings of one text. Those differ in spaces, or in what stands before or after it.
+pub(super) fn may_be_same_question(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|question| question.replace(char::is_whitespace, ""));
+    one.contains(&other) || other.contains(&one)
 }

@@ -1,5 +1,6 @@
 //! Identifies the rows of a run of 0.1.0 or before, which stored only one digest of all its data.
 
+use super::release::may_be_same_question;
 use super::{LOADER, PastRun};
 use crate::ledger::ROW_KEYS;
 use crate::opening::{PrepareError, open_to_look};
@@ -199,7 +200,7 @@ impl PastRun<'_> {
 }
 
 /// For each listed row, the row of `data` with its image's name and its question. If no row has both, the one that
-/// alone has that name will do, or its id if it has no image.
+/// alone has that name will do, if its question is another reading. A row without an image goes by its id.
 fn find_namesakes(listed: &BTreeMap<u64, RowKey>, data: &Dataset) -> HashMap<u64, RowKey> {
     let name = |key: &RowKey| key.image.clone().or_else(|| key.id.clone());
     let mut by_name = HashMap::<_, Vec<RowKey>>::new();
@@ -209,7 +210,7 @@ fn find_namesakes(listed: &BTreeMap<u64, RowKey>, data: &Dataset) -> HashMap<u64
     let mut namesakes = HashMap::new();
     for key in listed.values() {
         let named = by_name.get(&name(key)).filter(|_| name(key).is_some()).map_or(&[][..], Vec::as_slice);
-        let alone = named.first().filter(|_| named.len() == 1);
+        let alone = named.first().filter(|now| named.len() == 1 && may_be_same_question(&key.question, &now.question));
         let found = named.iter().find(|now| now.question == key.question).or(alone);
         namesakes.extend(found.map(|now| (key.row, now.clone())));
     }

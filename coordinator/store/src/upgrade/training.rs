@@ -1,6 +1,6 @@
 //! Shows and resumes a training run of an earlier release, whose data may read differently now.
 
-use super::release::{is_of_earlier_release, mark_release, may_read_differently};
+use super::release::{FileTimes, is_of_earlier_release, mark_release};
 use super::{LOADER, PastRun, match_labelled_rows};
 use crate::ledger::{Browser, History, Ledger, ROW_KEYS, Write};
 use crate::opening::PrepareError;
@@ -8,7 +8,7 @@ use crate::row_keys::{RowIndex, RowKey};
 use crate::rundir::{LEDGER, RunDir};
 use quorum_core::config::sources;
 use quorum_core::text::count;
-use quorum_core::{RunConfig, Task, TaskKind, shell};
+use quorum_core::{Task, TaskKind, shell};
 use quorum_data::{Dataset, Record};
 use quorum_votes::inputs::RunInputs;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct MatchedRows {
 
 /// Finds the rows of a run in `inputs`, whose digest is not the run's. `None` if no release explains that.
 pub fn match_trained_rows(dir: &Path, history: &History, inputs: &RunInputs) -> Option<MatchedRows> {
-    if !may_read_differently(dir, &history.meta, &inputs.config.data.train) {
+    if !FileTimes::new(dir, &history.meta).may_read_differently(&inputs.config.data.train) {
         return None;
     }
     let rows: usize = history.meta.get("train_rows")?.parse().ok()?;
@@ -76,16 +76,25 @@ fn list_teacher_tasks(history: &History) -> Vec<(Task, u64)> {
 
 /// Whether a newer release may be why the data has another digest than the ledger's under `key`. Data at another place
 /// counts only if the run's own has moved.
-pub fn explains_other_digest(dir: &Path, meta: &BTreeMap<String, String>, config: &RunConfig, key: &str) -> bool {
+pub fn explains_other_digest(dir: &Path, meta: &BTreeMap<String, String>, inputs: &RunInputs, key: &str) -> bool {
     let Some(then) = meta.get("config").and_then(|text| LOADER.parse_resolved(text, "the ledger").ok()) else {
         return false;
     };
-    let (own, given) = match key {
-        "data_train" => (&then.data.train, &config.data.train),
-        "data_test" => (&then.data.test, &config.data.test),
+    let now = &inputs.config.data;
+    let (own, given, data) = match key {
+        "data_train" => (&then.data.train, &now.train, Some(inputs.train())),
+        "data_test" => (&then.data.test, &now.test, inputs.test()),
         _ => return false,
     };
-    (own == given || sources::find_missing(own).is_some()) && may_read_differently(dir, meta, given)
+    let times = FileTimes::new(dir, meta);
+    let images = data.into_iter().flat_map(Dataset::records).flat_map(|record| &record.images);
+    // A file that is moved or deleted changes only the time of its folder.
+    let image_paths = images.filter_map(|image| image.original().file()).flat_map(|file| file.ancestors().take(2));
+    let labels = Some(Path::new(&now.train_labels)).filter(|file| file.exists());
+    let is_other_file = |path: &&Path| *path != quorum_core::durable::parent(dir);
+    (own == given || sources::find_missing(own).is_some())
+        && times.may_read_differently(given)
+        && image_paths.chain(labels).filter(is_other_file).all(|path| times.may_be_unchanged(path))
 }
 
 /// Makes an unfinished run of an earlier release one of today's, and says so in `notes`. If the `hashes` of its data
@@ -136,7 +145,12 @@ fn forget_groups_since(step: u64, history: &History, inputs: &RunInputs) -> Vec<
 
 /// The teacher's answers cannot be given again, and would train other rows.
 fn check_teacher_rows(dir: &Path, history: &History, inputs: &RunInputs) -> Result<(), PrepareError> {
-    let is_in_place = |(task, row): &(Task, u64)| inputs.record(*task).is_ok_and(|record| record.row == *row);
+    let keys = RowIndex::new(history.json(&dir.join(LEDGER), ROW_KEYS)?.unwrap_or_default());
+    let is_in_place = |(task, row): &(Task, u64)| {
+        let has_its_images =
+            |record: &Record| keys.by_row(*row).is_none_or(|key| key.image_hash == record.image_hash());
+        inputs.record(*task).is_ok_and(|record| record.row == *row && has_its_images(record))
+    };
     if list_teacher_tasks(history).iter().all(is_in_place) {
         return Ok(());
     }

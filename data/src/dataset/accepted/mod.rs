@@ -1,7 +1,7 @@
 //! The rows that a run accepted, stored without their images.
 //!
-//! The file is a ZIP archive with a folder for each split. A folder has an index, and the rows as JSON in pages, so that
-//! one row is found without reading the others.
+//! The file is a ZIP archive with a folder for each split. A folder has an index, and the rows as JSON in pages, so
+//! that one row is found without reading the others.
 
 mod changes;
 mod images;
@@ -131,9 +131,10 @@ impl AcceptedRows {
         find_image((0..self.pages.len()).map(|number| self.load_page(number)), hash)
     }
 
-    /// All rows, as a data set.
+    /// All rows as a data set, without the labels that are only for measuring.
     pub fn to_dataset(&self) -> Dataset {
-        let records = (0..self.pages.len()).flat_map(|number| self.load_page(number).records.clone()).collect();
+        let rows = (0..self.pages.len()).flat_map(|number| self.read_page(number).unwrap_or_default());
+        let records = rows.map(|row| StoredRow { audit_label: None, ..row }.into_record(&self.finder)).collect();
         let options = Box::new(self.finder.options.clone());
         let rows = Dataset { records, options, ..Dataset::absent(&self.finder.data_path) };
         match &self.schema {

@@ -18,7 +18,7 @@ pub(super) struct StoredRow {
     pub images: Vec<ImageEntry>,
     /// A label that is only for measuring.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    audit_label: Option<String>,
+    pub audit_label: Option<String>,
 }
 
 /// The texts of a [`Record`].

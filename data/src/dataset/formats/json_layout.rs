@@ -153,19 +153,23 @@ impl<'de> Visitor<'de> for Finder<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Layout, A::Error> {
         let first_line = self.position.line_breaks.get();
         let mut keys = 0;
+        let mut objects = 0;
         let mut records = None;
         while object.next_key::<IgnoredAny>()?.is_some() {
             keys += 1;
-            if let Layout::List(items) = object.next_value_seed(self)?
-                && items.first().is_some_and(|first| self.is_record(first))
-            {
-                records.get_or_insert(items);
+            match object.next_value_seed(self)? {
+                Layout::List(items) if items.first().is_some_and(|first| self.is_record(first)) => {
+                    records.get_or_insert(items);
+                }
+                Layout::Object { .. } => objects += 1,
+                _ => {}
             }
         }
+        let is_keyed_by_id = keys > 1 && objects == keys;
         Ok(match records {
             Some(items) if keys == 1 => Layout::List(items),
             _ => Layout::Object {
-                has_records: records.is_some(),
+                has_records: records.is_some() || is_keyed_by_id,
                 is_one_line: self.position.line_breaks.get() == first_line,
             },
         })

@@ -65,16 +65,6 @@ fn broken_files_are_one_error_that_says_what_and_where() {
         ),
         ("lz4.parquet", layout("codec_lz4.parquet"), &["`problem` is compressed with lz4"]),
         (
-            "type.parquet",
-            layout("question_list.parquet"),
-            &["column `question` is a list", "text, a number, or a conversation", "data.question_column"],
-        ),
-        (
-            "image_type.parquet",
-            layout("image_number.parquet"),
-            &["column `image` is int64", "{bytes, path}", "data.image_column"],
-        ),
-        (
             "no_column.jsonl",
             br#"{"text": "x", "image": "a.png"}"#.to_vec(),
             &["no column `problem` or `question`", "text, image"],

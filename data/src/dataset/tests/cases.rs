@@ -135,7 +135,7 @@ fn fields_of_structs_have_dotted_names() {
         ReadRow::new("<image>q\n(A) x\n(B) y", 1, Some("4"))
     );
     let whole = open_with_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model"]).unwrap_err();
-    assert!(whole.contains("named as in `reward_model.ground_truth`"), "{whole}");
+    assert!(whole.contains("named with a dot, as in `reward_model.ground_truth`"), "{whole}");
     let wrong =
         open_with_preset("", &case("chats/verl.parquet"), &["data.answer_column=reward_model.truth"]).unwrap_err();
     assert!(
@@ -255,9 +255,9 @@ fn lists_and_lines_of_json() {
     let data = file("x.json", lines).unwrap();
     assert_eq!((data.len(), data.skipped_rows()[0].to_string().contains("line 3: no question")), (1, true));
     let held = file("x.json", "{\"info\": {},\n \"data\": [{\"question\": \"a\"}]}\n").unwrap_err();
-    assert!(held.contains("jq -c '.[\"data\"][]' OLD.json > NEW.jsonl"), "{held}");
+    assert!(held.contains("is one JSON object"), "{held}");
     let by_id = file("x.json", "{\"7\": {\"question\": \"a\"},\n \"8\": {\"question\": \"b\"}}\n").unwrap_err();
-    assert!(by_id.contains("to_entries[]"), "{by_id}");
+    assert!(by_id.contains("is one JSON object"), "{by_id}");
     assert!(file("x.json", "[]").unwrap_err().contains("it is empty"));
     let cut = file("x.jsonl", "{\"question\":\n\"a\"}\n{\"question\":\n").unwrap_err();
     assert!(cut.contains("one line must hold the whole object"), "{cut}");

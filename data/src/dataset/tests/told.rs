@@ -27,7 +27,7 @@ fn an_object_that_holds_nothing_but_records_is_their_list() {
     assert_eq!(file("x.jsonl", format!("{turns}\n{turns}\n")).unwrap().len(), 2);
     for beside in ["\"version\": 1, \"data\": ", "\"data\": [{\"question\": \"a\"}], \"more\": "] {
         let message = file("x.json", format!("{{{beside}[{rows}]}}")).unwrap_err();
-        assert!(message.contains("jq -c '.[\"data\"][]'"), "{message}");
+        assert!(message.contains("is one JSON object"), "{message}");
     }
 }
 

@@ -55,6 +55,17 @@ fn the_review_goes_on_and_takes_an_edit_of_the_file() {
 }
 
 #[test]
+fn a_correction_does_not_reach_another_question_about_its_image() {
+    let folder = copy_runs();
+    std::fs::write(folder.at("shapes.jsonl"), folder.read("chat.jsonl").replace("Which colour?", "Which shape?"))
+        .unwrap();
+    let line =
+        "label shapes.jsonl --voter chat-votes.csv --choices choices.txt --known-labels chat.csv.run --to new.csv";
+    let output = folder.command(line).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("it asked another question"), "{output:?}");
+}
+
+#[test]
 fn a_new_vote_keeps_the_corrections() {
     let folder = copy_runs();
     let common = "--choices choices.txt --continue --to";

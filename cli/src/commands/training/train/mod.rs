@@ -42,8 +42,9 @@ use setup::{
     place_on_devices, plan_stages,
 };
 use std::ops::ControlFlow;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -58,11 +59,11 @@ pub(crate) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
     else {
         return ended;
     };
-    block_on(async {
-        let (retained, _) = rewind::take_back(&dir, false).await?;
-        logging::notify(&format!("this release gives the repeated steps other weights; returning to step {retained}"));
-        drive(&options, &mut None).await
-    })
+    let (retained, _) = block_on(rewind::take_back(&dir, false))?;
+    logging::notify(&format!("this release gives the repeated steps other weights; returning to step {retained}"));
+    logging::flush();
+    // A process can serve the metrics of one run only.
+    Err(Command::new(std::env::current_exe()?).args(std::env::args_os().skip(1)).exec().into())
 }
 
 /// Sets `upgraded_run` to the run's directory, if this command takes it over from another release.

@@ -10,7 +10,8 @@ pub struct CsvExpectation<'a> {
     pub is_header: &'a dyn Fn(&[String]) -> bool,
     /// The header is among this many first rows.
     pub header_rows: usize,
-    /// Whether a cell that is not UTF-8 is read in a guessed code page. Otherwise U+FFFD stands for its unreadable letters.
+    /// Whether a cell that is not UTF-8 is read in a guessed code page. Otherwise U+FFFD stands for its unreadable
+    /// letters.
     pub guesses_code_page: bool,
 }
 
@@ -87,7 +88,8 @@ fn ends_line(text: &[u8], at: usize) -> bool {
     }
 }
 
-/// Each cell is decoded alone: Excel passes the bytes of untouched cells through, and saves typed ones in its code page.
+/// Each cell is decoded alone: Excel passes the bytes of untouched cells through, and saves typed ones in its code
+/// page.
 fn decode_cell(cell: &[u8], code_page: &'static Encoding) -> String {
     str::from_utf8(cell).map_or_else(|_| code_page.decode_without_bom_handling(cell).0, Cow::Borrowed).into_owned()
 }
