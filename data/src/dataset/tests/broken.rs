@@ -74,7 +74,6 @@ fn broken_files_are_one_error_that_says_what_and_where() {
             br#"{"question": "x", "photo": "17"}"#.to_vec(),
             &["no column `images`", "`photo`", "text only"],
         ),
-        ("cyrillic.csv", b"question\n\xd1\xea\xee\xeb\xfc\xea\xee".to_vec(), &["encoding", "save it as UTF-8"]),
         ("utf8.jsonl", b"\xff\xff{}".to_vec(), &["no usable row", "not a JSON object"]),
         ("lists.jsonl", b"[1]\n[2]\n".to_vec(), &["no usable row among 2 rows", "not a JSON object"]),
         ("long.jsonl", long_lines.into_bytes(), &["no usable row among 2 rows", "data.max_record_bytes = 4194304"]),

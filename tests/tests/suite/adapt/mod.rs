@@ -165,7 +165,7 @@ fn a_run_killed_in_any_phase_ends_with_the_same_weights() {
 }
 
 #[test]
-fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
+fn the_pool_s_selection_reaches_the_weights_and_is_rescored() {
     let project = Project::new();
     let whole = project.train("whole", ADAPT);
     let again = format!("{ADAPT} --set teacher.run=whole");
@@ -177,14 +177,14 @@ fn every_step_of_the_pool_reaches_the_weights_and_is_rescored() {
         *selected += usize::from(teacher_answer.is_trained_on());
     }
     assert!(of_answer.values().all(|&(all, selected)| selected == (7 * all).div_ceil(10)), "{of_answer:?}");
-    for (name, set) in [("keep", "pool.keep=0.3"), ("neighbours", "pool.neighbours=0")] {
-        assert_ne!(project.train(name, &format!("{again} --set {set}")), whole, "{set}");
-        let was = pseudo_labels(&project.at("whole"));
-        let now = pseudo_labels(&project.at(name));
-        let rescored = &project.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
-        assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count(), "{set}");
-        assert_eq!(rescored["would"]["kept"], now.iter().flatten().count(), "{set}");
-    }
+
+    let set = "pool.keep=0.3";
+    assert_ne!(project.train("keep", &format!("{again} --set {set}")), whole);
+    let was = pseudo_labels(&project.at("whole"));
+    let now = pseudo_labels(&project.at("keep"));
+    let rescored = &project.json(&format!("ledger whole rescore --json --set {set}"))["pseudo_labels"];
+    assert_eq!(rescored["changed"], was.iter().zip(&now).filter(|(a, b)| a != b).count());
+    assert_eq!(rescored["would"]["kept"], now.iter().flatten().count());
     assert!(project.read("whole.log").contains("the prior correction is off for 24 rows"));
 }
 

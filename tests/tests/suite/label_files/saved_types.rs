@@ -119,7 +119,7 @@ fn an_identifier_in_a_float_votes_only_with_all_its_digits() {
 }
 
 #[test]
-fn a_guessed_encoding_is_reported_and_an_unlikely_one_refused() {
+fn a_guessed_encoding_is_reported() {
     let folder = prepare(1);
     std::fs::write(folder.at("votes.csv"), b"image,code,note\n0.png,old,\xe9\n").unwrap();
     assert_says(&folder.run(&format!("{LABEL} --voter votes.csv --to out.csv")).unwrap(), "is not UTF-8");
@@ -129,8 +129,8 @@ fn a_guessed_encoding_is_reported_and_an_unlikely_one_refused() {
         std::fs::write(folder.at("out.csv"), [before.as_bytes(), typed, after.as_bytes()].concat()).unwrap();
         folder.run("export out.csv --to out.jsonl")
     };
-    assert_says(&export(b"\xc8\xe2\xe0\xed").unwrap_err(), "save it as UTF-8");
-    assert_says(&export(b"Dvo\xf8\xe1k").unwrap(), "is not UTF-8");
+    assert_says(&export(b"\xc8\xe2\xe0\xed \xcf\xe5\xf2\xf0\xee\xe2").unwrap(), "is not UTF-8");
+    assert_says(&folder.read("out.jsonl"), "Иван Петров");
 }
 
 #[test]
