@@ -65,7 +65,9 @@
     if (Q.votes && reward !== null) list.push(tile(Q.number(reward), whose + 'reward'));
     if (Q.votes && agreement !== null) list.push(tile(Q.percent(agreement), whose + 'vote agreement'));
     if (!Q.samples && last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
-    if (newest) list.push(tile(Q.percent(newest.greedy), 'held-out accuracy ' + (versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start')));
+    const measuredAt = versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start';
+    if (newest?.reward?.decides) list.push(tile(Q.number(newest.reward.greedy), 'held-out reward ' + measuredAt));
+    else if (newest) list.push(tile(Q.percent(newest.greedy), 'held-out accuracy ' + measuredAt));
     if (isPaused()) list.push(tile('Paused', 'waiting for a lost member'));
     else if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));
     else if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));

@@ -41,6 +41,7 @@ const CHARTS = [
   ['Vote agreement', [['agreement_mean', 'agreement'], ['answered_ratio', 'answered']], 'Share of a group that gives the majority answer, and share of responses with an extractable answer. A slow rise is sharpening; a sudden rise towards 1 is collapse. Agreement also jumps when a teacher relabels. If few responses have an answer, check the requested format and the length limit.', ratio],
   ['Agreement by field', 'agreement_by_field/', 'Share of a group that gives a field’s majority value. A field that stays low is one that the model cannot read.', ratio],
   ['Held-out accuracy', 'evaluations', 'Accuracy on the test questions, whose labels training never sees. This is the metric to trust. Greedy is the single best answer; vote is the majority of several samples.', ratio, 'no evaluation yet'],
+  ['Held-out reward', 'rewards', 'The mean score that the reward functions give the responses to the test questions.'],
   ['Drift', 'drift', 'Share of the start model’s clear answers that the policy no longer gives. It needs no labels. From 20 %, unless the answers are few, the model has probably become worse. A low share does not show a gain.', ratio],
   ['Held-out accuracy by set', 'sets', 'Greedy accuracy on each test set.', ratio],
   ['Loss', [['loss', 'total'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
@@ -64,7 +65,7 @@ Q.keys = ['reward_mean', 'distinct_answers_mean', 'agreement_mean', 'answered_ra
   'pseudo_label_accuracy', 'response_accuracy'];
 // A series that is a prefix stands for a column for each field of a schema, or for each part of a reward.
 const family = (run, prefix) => Object.keys(run.columns).filter((key) => key.startsWith(prefix)).map((key) => [key, key.slice(prefix.length)]);
-const isEvaluated = (series) => ['evaluations', 'sets', 'drift'].includes(series);
+const isEvaluated = (series) => ['evaluations', 'rewards', 'sets', 'drift'].includes(series);
 // The charts that are hidden in a run that has nothing for them.
 const OPTIONAL = ['Drift', 'Reward by part', 'Accuracy on the training questions', 'Agreement by field', 'Held-out accuracy by set'];
 // What a run without rollouts shows of them.
@@ -128,6 +129,10 @@ function curves(run, series) {
     const versions = Object.keys(run.evaluations).map(Number).sort((a, b) => a - b);
     const get = (key) => versions.map((v) => run.evaluations[v][key]);
     const x = at ? versions.map((v) => (v ? at[v - 1] || 0 : 0)) : versions;
+    if (series === 'rewards') {
+      const line = (label, key) => [label, get('reward').map((reward) => reward?.[key] ?? null)];
+      return [x, get('reward').some(Boolean) ? [line('greedy', 'greedy'), line('mean of samples', 'mean')] : []];
+    }
     if (series === 'sets') {
       const names = (run.evaluations[versions[0]]?.sets || []).map((set) => set.name);
       return [x, names.map((name) => [name, get('sets').map((sets) => sets?.find((set) => set.name === name)?.greedy ?? null)])];

@@ -9,6 +9,8 @@ pub use encoding_rs::{Encoding, UTF_8};
 
 /// The longest piece of a line that is looked at at once, and the most bytes from which a code page is guessed.
 const SAMPLE_BYTES: usize = 1 << 20;
+/// The largest file of settings, such as a configuration, a prompt or a list of answers.
+pub const MAX_TEXT_BYTES: u64 = 8 << 20;
 
 /// The encoding of a text: that of its byte order mark, or else UTF-8 unless most of its other than ASCII cells are
 /// not. A damaged row thus costs only itself.
@@ -62,9 +64,13 @@ pub fn transcode(text: impl Read, encoding: &'static Encoding) -> impl Read {
 /// Reads a whole text file, in whatever encoding it has.
 ///
 /// # Errors
-/// The file cannot be read.
+/// The file cannot be read, or it is larger than [`MAX_TEXT_BYTES`].
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = std::fs::read(path)?;
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_TEXT_BYTES {
+        return Err(io::Error::other(format!("it is larger than the limit of {} MiB", MAX_TEXT_BYTES >> 20)));
+    }
     io::read_to_string(transcode(&bytes[..], detect(&bytes[..])?))
 }
 

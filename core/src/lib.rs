@@ -33,6 +33,7 @@ pub mod task;
 pub mod text;
 pub mod types;
 pub mod vote;
+pub mod yaml;
 
 pub use config::{ConfigError, RunConfig};
 pub use group::Group;

@@ -2,6 +2,14 @@
 
 use comfy_table::{CellAlignment, ColumnConstraint, Table, Width, presets};
 
+/// The word `<image>` in a question that speaks of it. An invisible word joiner tells it from the place of an image.
+pub const MENTIONED_IMAGE: &str = "<\u{2060}image>";
+
+/// A piece of a prompt without any places of images, as the model gets it.
+pub fn restore_mentions(text: &str) -> String {
+    text.replace(MENTIONED_IMAGE, "<image>")
+}
+
 /// Part of the message of every run that fails because a repeated step gave other weights.
 pub const REWIND_ADVICE: &str = "`quorum rewind RUN_DIR` takes back the steps behind the checkpoint";
 

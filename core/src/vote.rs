@@ -11,7 +11,7 @@ pub use cluster::Cluster;
 pub use record::{Outcome, VoteRecord};
 pub use rule::{TiePolicy, Truncated, VoteRule};
 
-use crate::answer::Grader;
+use crate::answer::{ExtractRule, Grader};
 use crate::types::{Completion, Finish};
 use std::collections::BTreeMap;
 
@@ -83,14 +83,20 @@ pub fn answers(completions: &[Completion], rule: &VoteRule, truncated: Truncated
 
 /// As [`answers`], for responses that continue a `prefill`. A prefill such as `\boxed{` is a part of the answer's
 /// markup, so a response that has no answer by itself is read again with the prefill in front.
+///
+/// A truncated response is never an answer as a whole, since that answer would lack its end.
 pub fn answers_after(
     prefill: Option<&str>,
     completions: &[Completion],
     rule: &VoteRule,
     truncated: Truncated,
 ) -> Vec<Option<String>> {
-    let extract = |text: &str| rule.answer(text).or_else(|| rule.answer(&format!("{}{text}", prefill?)));
-    counted(completions, completions.iter().map(|c| extract(&c.text)).collect(), truncated)
+    let for_truncated = VoteRule { extract: ExtractRule { whole: false, ..rule.extract }, ..rule.clone() };
+    let extract = |response: &Completion| {
+        let rule = if response.finish == Finish::Length { &for_truncated } else { rule };
+        rule.answer(&response.text).or_else(|| rule.answer(&format!("{}{}", prefill?, response.text)))
+    };
+    counted(completions, completions.iter().map(extract).collect(), truncated)
 }
 
 /// Returns the extracted `answers`, with those of truncated responses set to `None` under `Truncated::Punish`.

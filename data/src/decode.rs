@@ -1,6 +1,7 @@
 //! Encoded bytes to RGB, under limits that are checked before anything is allocated; they bound the work too, and no
-//! clock decides, so that every machine refuses the same images. The result matches Pillow with transformers: 16-bit
-//! grey clipped at 255, the high byte of other 16-bit samples, alpha composited on white, EXIF orientation applied.
+//! clock decides, so that every machine refuses the same images. The result matches Pillow with transformers: the high
+//! byte of 16-bit colours, alpha composited on white, EXIF orientation applied. It differs where Pillow would lose the
+//! image: 16-bit grey is scaled and not clipped, and an image that white would blank gets a black ground.
 
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageFormat, ImageReader, RgbImage};
@@ -53,39 +54,23 @@ const MAX_SCANS: u64 = 16;
 /// # Errors
 /// A limit is exceeded or the decoder fails, and the error names which. Never panics on damaged bytes.
 pub fn decode(bytes: &[u8], limits: &Limits) -> Result<RgbImage, DecodeError> {
-    decode_noting(bytes, limits).map(|(image, _)| image)
-}
-
-/// What an image lost on its way to RGB.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Loss {
-    /// Grey levels above 255 became white.
-    ClippedGrey,
-    /// It is white on a transparent ground, so nothing shows on white.
-    BlankOnWhite,
-}
-
-/// Levels from here on can hardly be told from white.
-const NEARLY_WHITE: u8 = 240;
-
-/// As [`decode`], and what the image lost.
-pub(crate) fn decode_noting(bytes: &[u8], limits: &Limits) -> Result<(RgbImage, Option<Loss>), DecodeError> {
     guarded(|| {
         let mut decoder = open(bytes, limits)?;
         let orientation = read_orientation(&mut decoder);
         let mut picture = DynamicImage::from_decoder(decoder).map_err(unreadable)?;
         picture.apply_orientation(orientation);
-        let clipped = picture.as_luma16().is_some_and(|p| p.as_raw().iter().any(|v| *v > 255));
-        let may_vanish = picture.color().has_alpha() && is_white_on_transparent(&picture);
-        let loss = clipped.then_some(Loss::ClippedGrey).or(may_vanish.then_some(Loss::BlankOnWhite));
-        Ok((to_rgb(picture), loss))
+        Ok(to_rgb(picture))
     })
 }
 
-fn is_white_on_transparent(picture: &DynamicImage) -> bool {
+/// White, unless nothing of the image would show on it.
+fn choose_ground(picture: &DynamicImage) -> u8 {
+    const NEARLY_WHITE: u8 = 240;
+
     let pixels = || image::GenericImageView::pixels(picture).map(|(_, _, pixel)| pixel.0);
-    pixels().all(|[r, g, b, alpha]| on_white(r.min(g).min(b), alpha) >= NEARLY_WHITE)
-        && pixels().any(|[.., alpha]| alpha < u8::MAX)
+    let vanishes = |[r, g, b, alpha]: [u8; 4]| blend(r.min(g).min(b), alpha, u8::MAX) >= NEARLY_WHITE;
+    let is_blank = picture.color().has_alpha() && pixels().all(vanishes) && pixels().any(|[.., alpha]| alpha > 0);
+    if is_blank { 0 } else { u8::MAX }
 }
 
 /// Checks size and header alone.
@@ -197,28 +182,32 @@ fn to_rgb(picture: DynamicImage) -> RgbImage {
         DynamicImage::ImageRgb8(p) => return p,
         other => other,
     };
+    let ground = choose_ground(&picture);
+    let on_ground = |value, alpha| blend(value, alpha, ground);
     let pixels: Vec<u8> = match &picture {
         DynamicImage::ImageLuma8(p) => p.as_raw().iter().flat_map(|v| [*v; 3]).collect(),
-        DynamicImage::ImageLumaA8(p) => p.as_raw().chunks_exact(2).flat_map(|c| [on_white(c[0], c[1]); 3]).collect(),
+        DynamicImage::ImageLumaA8(p) => p.as_raw().chunks_exact(2).flat_map(|c| [on_ground(c[0], c[1]); 3]).collect(),
         DynamicImage::ImageRgba8(p) => {
-            p.as_raw().chunks_exact(4).flat_map(|c| [0, 1, 2].map(|i| on_white(c[i], c[3]))).collect()
+            p.as_raw().chunks_exact(4).flat_map(|c| [0, 1, 2].map(|i| on_ground(c[i], c[3]))).collect()
         }
-        DynamicImage::ImageLuma16(p) => p.as_raw().iter().flat_map(|v| [clipped(*v); 3]).collect(),
+        DynamicImage::ImageLuma16(p) => narrow_samples(p.as_raw()).into_iter().flat_map(|v| [v; 3]).collect(),
         DynamicImage::ImageLumaA16(p) => {
-            p.as_raw().chunks_exact(2).flat_map(|c| [on_white(high(c[0]), high(c[1])); 3]).collect()
+            p.as_raw().chunks_exact(2).flat_map(|c| [on_ground(high(c[0]), high(c[1])); 3]).collect()
         }
         DynamicImage::ImageRgb16(p) => p.as_raw().iter().map(|v| high(*v)).collect(),
         DynamicImage::ImageRgba16(p) => {
-            p.as_raw().chunks_exact(4).flat_map(|c| [0, 1, 2].map(|i| on_white(high(c[i]), high(c[3])))).collect()
+            p.as_raw().chunks_exact(4).flat_map(|c| [0, 1, 2].map(|i| on_ground(high(c[i]), high(c[3])))).collect()
         }
         other => other.to_rgb8().into_raw(),
     };
     RgbImage::from_raw(width, height, pixels).unwrap_or_else(|| picture.to_rgb8())
 }
 
-/// Pillow's `convert` cuts grey of 16 bits at 255.
-fn clipped(sample: u16) -> u8 {
-    u8::try_from(sample).unwrap_or(u8::MAX)
+/// Keeps the highest 8 bits that are in use, since a sensor of 12 bits would otherwise give a black image.
+pub fn narrow_samples(samples: &[u16]) -> Vec<u8> {
+    let brightest = samples.iter().copied().max().unwrap_or_default();
+    let shift = u8::BITS.saturating_sub(brightest.leading_zeros());
+    samples.iter().map(|sample| (sample >> shift) as u8).collect()
 }
 
 /// Pillow reads other 16-bit samples by their high byte.
@@ -226,9 +215,9 @@ fn high(sample: u16) -> u8 {
     (sample >> 8) as u8
 }
 
-/// `value` over white with coverage `alpha`, with the rounding of PIL's `paste`.
-fn on_white(value: u8, alpha: u8) -> u8 {
-    let sum = u32::from(value) * u32::from(alpha) + 255 * (255 - u32::from(alpha)) + 128;
+/// `value` over `ground` with coverage `alpha`, with the rounding of PIL's `paste`.
+fn blend(value: u8, alpha: u8, ground: u8) -> u8 {
+    let sum = u32::from(value) * u32::from(alpha) + u32::from(ground) * (255 - u32::from(alpha)) + 128;
     (((sum >> 8) + sum) >> 8) as u8
 }
 

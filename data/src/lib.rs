@@ -29,7 +29,7 @@ pub use dataset::{ChoiceList, Dataset, ImageCheck, OpenOptions, Skipped, read_ch
 pub use decode::{DecodeError, Limits, decode};
 pub use error::DataError;
 pub use fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
-pub use order::{order, prompts_after_step, prompts_of_step, prompts_of_steps};
+pub use order::{RowOrder, order};
 pub use prompt::{IMAGE_PLACEHOLDER, ImagePlacement, METHOD_SUFFIX, paraphrase, prompt};
 pub use record::{ColumnUse, Columns, ImageBytes, Record, without_images};
 pub use scene::Scene;

@@ -1,8 +1,10 @@
 //! Chooses the rows that each step trains on.
 //!
-//! Each epoch is a seeded shuffle of all rows. The epochs are joined into one endless sequence, from which each step
-//! takes the next rows. The choice depends only on the seed and the step, so a resumed run needs no other state.
+//! Each epoch is a seeded shuffle of all rows, unless `data.shuffle` is off. The epochs are joined into one endless
+//! sequence, from which each step takes the next rows. The choice depends only on the seed and the step, so a resumed
+//! run needs no other state.
 
+use quorum_core::RunConfig;
 use quorum_core::seed::Stream;
 use std::collections::HashSet;
 use std::ops::Range;
@@ -12,57 +14,80 @@ pub fn order(seed: u64, epoch: u64, n: usize) -> Vec<usize> {
     Stream::named("data order", &[seed, epoch]).permutation(n)
 }
 
-/// Returns the indices of the `per_step` rows of a step, among `n` usable rows. Steps are counted from 0.
-///
-/// A step can span the end of one epoch and the start of the next, and could then get a row twice. That row would get
-/// the same responses twice, so its second occurrence is swapped with a later row of the same epoch. Runs that older
-/// releases began set `repeats`, which turns the swaps off. A step of more than `n` rows always has repeats.
-pub fn prompts_of_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
-    let start = u128::from(step) * per_step as u128;
-    prompts_at(seed, start..start + per_step as u128, per_step, n, repeats)
+/// The order in which a run takes its rows.
+#[derive(Debug, Clone, Copy)]
+pub struct RowOrder {
+    /// `None` keeps the order of the data.
+    pub seed: Option<u64>,
+    pub per_step: usize,
+    /// The number of usable rows.
+    pub n: usize,
+    /// As `rollout.repeats`.
+    pub repeats: bool,
 }
 
-/// As [`prompts_of_step`], for several consecutive steps.
-pub fn prompts_of_steps(seed: u64, steps: Range<u64>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
-    let at = |step: u64| u128::from(step) * per_step as u128;
-    prompts_at(seed, at(steps.start)..at(steps.end), per_step, n, repeats)
-}
-
-/// Returns the rows at these positions of the endless sequence.
-fn prompts_at(seed: u64, positions: Range<u128>, per_step: usize, n: usize, repeats: bool) -> Vec<usize> {
-    if n == 0 {
-        return Vec::new();
-    }
-    let epochs = Epochs { seed, per_step, n, avoids_repeats: !repeats && per_step <= n };
-    let mut current: Option<(u64, Vec<usize>)> = None;
-    let mut out = Vec::new();
-    for position in positions {
-        let epoch = (position / n as u128) as u64;
-        let offset = (position % n as u128) as usize;
-        if current.as_ref().is_none_or(|(e, _)| *e != epoch) {
-            current = Some((epoch, epochs.list_rows(epoch)));
+impl RowOrder {
+    pub fn new(config: &RunConfig, n: usize) -> Self {
+        Self {
+            seed: config.data.shuffle.then_some(config.run.seed),
+            per_step: config.rollout.prompts_per_step as usize,
+            n,
+            repeats: config.rollout.repeats,
         }
-        out.extend(current.iter().filter_map(|(_, p)| p.get(offset)));
     }
-    out
-}
 
-/// Returns the next `count` distinct rows after a step that are not in that step itself, or fewer if the data has no
-/// more. They replace the step's dropped groups (`rollout.refill`).
-pub fn prompts_after_step(seed: u64, step: u64, per_step: usize, n: usize, repeats: bool, count: usize) -> Vec<usize> {
-    let mut seen: HashSet<usize> = prompts_of_step(seed, step, per_step, n, repeats).into_iter().collect();
-    let needed = if seen.is_empty() { 0 } else { count.min(n - seen.len()) };
-    let mut out = Vec::new();
-    let mut next = step;
-    // The loop ends, because every row occurs once in each epoch.
-    while out.len() < needed {
-        next += 1;
-        let left = needed - out.len();
-        out.extend(
-            prompts_of_step(seed, next, per_step, n, repeats).into_iter().filter(|row| seen.insert(*row)).take(left),
-        );
+    /// Returns the indices of a step's rows. Steps are counted from 0.
+    ///
+    /// A step can span the end of one epoch and the start of the next, and could then get a row twice. That row would
+    /// get the same responses twice, so unless `repeats` is set, its second occurrence is swapped with a later row of
+    /// the same epoch. A step of more than `n` rows always has repeats.
+    pub fn list_step(&self, step: u64) -> Vec<usize> {
+        let start = u128::from(step) * self.per_step as u128;
+        self.list_positions(start..start + self.per_step as u128)
     }
-    out
+
+    /// As [`Self::list_step`], for several consecutive steps.
+    pub fn list_steps(&self, steps: Range<u64>) -> Vec<usize> {
+        let at = |step: u64| u128::from(step) * self.per_step as u128;
+        self.list_positions(at(steps.start)..at(steps.end))
+    }
+
+    /// Returns the next `count` distinct rows after a step that are not in that step itself, or fewer if the data has
+    /// no more. They replace the step's dropped groups (`rollout.refill`).
+    pub fn list_after_step(&self, step: u64, count: usize) -> Vec<usize> {
+        let mut seen: HashSet<usize> = self.list_step(step).into_iter().collect();
+        let needed = if seen.is_empty() { 0 } else { count.min(self.n - seen.len()) };
+        let mut out = Vec::new();
+        let mut next = step;
+        // The loop ends, because every row occurs once in each epoch.
+        while out.len() < needed {
+            next += 1;
+            let left = needed - out.len();
+            out.extend(self.list_step(next).into_iter().filter(|row| seen.insert(*row)).take(left));
+        }
+        out
+    }
+
+    /// Returns the rows at these positions of the endless sequence.
+    fn list_positions(&self, positions: Range<u128>) -> Vec<usize> {
+        let Self { per_step, n, repeats, .. } = *self;
+        if n == 0 {
+            return Vec::new();
+        }
+        let Some(seed) = self.seed else { return positions.map(|position| (position % n as u128) as usize).collect() };
+        let epochs = Epochs { seed, per_step, n, avoids_repeats: !repeats && per_step <= n };
+        let mut current: Option<(u64, Vec<usize>)> = None;
+        let mut out = Vec::new();
+        for position in positions {
+            let epoch = (position / n as u128) as u64;
+            let offset = (position % n as u128) as usize;
+            if current.as_ref().is_none_or(|(e, _)| *e != epoch) {
+                current = Some((epoch, epochs.list_rows(epoch)));
+            }
+            out.extend(current.iter().filter_map(|(_, p)| p.get(offset)));
+        }
+        out
+    }
 }
 
 /// Computes the order of the rows in each epoch.
@@ -127,20 +152,32 @@ fn swap_out_repeats(rows: &mut [usize], unwanted: &HashSet<usize>, head: usize) 
 mod tests {
     use super::*;
 
+    fn shuffled(seed: u64, per_step: usize, n: usize, repeats: bool) -> RowOrder {
+        RowOrder { seed: Some(seed), per_step, n, repeats }
+    }
+
+    #[test]
+    fn without_shuffling_the_rows_come_in_the_order_of_the_data() {
+        let mut config = RunConfig::default();
+        config.data.shuffle = false;
+        config.rollout.prompts_per_step = 3;
+        assert_eq!(RowOrder::new(&config, 5).list_steps(0..3), [0, 1, 2, 3, 4, 0, 1, 2, 3]);
+    }
+
     #[test]
     fn every_record_comes_once_an_epoch_across_step_borders() {
         for (n, per_step) in [(10, 4), (7, 5), (9, 9), (23, 8), (5, 3)] {
             for seed in 0..20 {
                 let steps = (n * per_step) as u64;
                 let walked: Vec<usize> =
-                    (0..steps).flat_map(|s| prompts_of_step(seed, s, per_step, n, false)).collect();
+                    (0..steps).flat_map(|s| shuffled(seed, per_step, n, false).list_step(s)).collect();
                 assert_eq!(walked.len(), steps as usize * per_step);
                 for chunk in walked.chunks(n) {
                     let mut sorted = chunk.to_vec();
                     sorted.sort_unstable();
                     assert_eq!(sorted, (0..n).collect::<Vec<_>>(), "{n} records, {per_step} a step");
                 }
-                assert_eq!(prompts_of_steps(seed, 0..steps, per_step, n, false), walked);
+                assert_eq!(shuffled(seed, per_step, n, false).list_steps(0..steps), walked);
                 for step in walked.chunks(per_step) {
                     let distinct: HashSet<&usize> = step.iter().collect();
                     assert_eq!(distinct.len(), per_step, "{n} records, {per_step} a step: {step:?}");
@@ -153,25 +190,25 @@ mod tests {
 
     #[test]
     fn further_prompts_are_the_next_ones_and_no_others() {
-        let own = |step| prompts_of_step(5, step, 4, 23, false);
-        assert_eq!(prompts_after_step(5, 1, 4, 23, false, 3), own(2)[..3], "inside an epoch nothing repeats");
+        let own = |step| shuffled(5, 4, 23, false).list_step(step);
+        assert_eq!(shuffled(5, 4, 23, false).list_after_step(1, 3), own(2)[..3], "inside an epoch nothing repeats");
         for step in 0..30 {
             for count in [0, 1, 4, 19, 40] {
-                let further = prompts_after_step(5, step, 4, 23, false, count);
+                let further = shuffled(5, 4, 23, false).list_after_step(step, count);
                 let all: HashSet<usize> = own(step).into_iter().chain(further.iter().copied()).collect();
                 assert_eq!((further.len(), all.len()), (count.min(19), 4 + count.min(19)), "step {step}");
             }
         }
-        assert!(prompts_after_step(5, 0, 0, 23, false, 3).is_empty());
-        assert!(prompts_after_step(5, 0, 4, 0, false, 3).is_empty());
+        assert!(shuffled(5, 0, 23, false).list_after_step(0, 3).is_empty());
+        assert!(shuffled(5, 4, 0, false).list_after_step(0, 3).is_empty());
     }
 
     #[test]
     fn only_what_would_repeat_is_moved() {
         let n = 8000;
         let per_step = 128;
-        let drawn = |seed, step| prompts_of_step(seed, step, per_step, n, true);
-        let walked = |seed, step| prompts_of_step(seed, step, per_step, n, false);
+        let drawn = |seed, step| shuffled(seed, per_step, n, true).list_step(step);
+        let walked = |seed, step| shuffled(seed, per_step, n, false).list_step(step);
         // Computed in Python (tests/golden/counter_rng.py): in the step between two epochs, seed 1 repeats nothing,
         // seed 3 two records, seed 5 one.
         assert_eq!(walked(1, 62), drawn(1, 62));
@@ -189,9 +226,9 @@ mod tests {
 
     #[test]
     fn a_step_may_be_longer_than_the_data() {
-        assert_eq!(prompts_of_step(1, 0, 7, 3, false).len(), 7);
-        assert!(prompts_of_step(1, 0, 7, 0, false).is_empty());
-        assert_eq!(prompts_of_step(1, u64::MAX, 2, 3, false).len(), 2);
-        assert_eq!(prompts_of_step(1, 3, 2, 3, true), [order(1, 2, 3)[0], order(1, 2, 3)[1]]);
+        assert_eq!(shuffled(1, 7, 3, false).list_step(0).len(), 7);
+        assert!(shuffled(1, 7, 0, false).list_step(0).is_empty());
+        assert_eq!(shuffled(1, 2, 3, false).list_step(u64::MAX).len(), 2);
+        assert_eq!(shuffled(1, 2, 3, true).list_step(3), [order(1, 2, 3)[0], order(1, 2, 3)[1]]);
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::fault::Fault;
 pub use quorum_core::config::ImagePlacement;
+use quorum_core::text::MENTIONED_IMAGE;
 use std::borrow::Cow;
 
 /// Stands in a question where an image goes.
@@ -31,6 +32,41 @@ pub fn place_images(question: &str, images: usize, placement: ImagePlacement) ->
             Err(Fault::new(Fault::IMAGE_COUNT, reason))
         }
     }
+}
+
+/// Replaces each `<image>` that the question speaks of by [`MENTIONED_IMAGE`]. `None` if there is none. `images` is the
+/// number of the row's images, unless its cell is empty.
+///
+/// One in quotes, or before a word such as "tag", is a mention. So is one within a sentence, if the others are just as
+/// many as the images.
+pub(crate) fn mark_mentions(question: &str, images: Option<usize>) -> Option<String> {
+    const NOUNS: [&str; 5] = [" tag", " element", " token", " placeholder", " marker"];
+    const QUOTES: [char; 5] = ['`', '"', '\'', '“', '”'];
+
+    let places = Vec::from_iter(question.match_indices(IMAGE_PLACEHOLDER).map(|(at, _)| at));
+    let surround = |at: usize| (&question[..at], &question[at + IMAGE_PLACEHOLDER.len()..]);
+    let is_named = |at: usize| {
+        let (before, after) = surround(at);
+        let has_noun = before.ends_with(' ') && NOUNS.iter().any(|noun| after.starts_with(noun));
+        has_noun || before.ends_with(QUOTES) && after.starts_with(QUOTES)
+    };
+    let is_in_sentence = |at: usize| {
+        let (before, after) = surround(at);
+        let follows_word = before.strip_suffix(' ').is_some_and(|text| text.ends_with(char::is_alphabetic));
+        is_named(at) || follows_word && !after.is_empty() && !after.starts_with('\n')
+    };
+    let in_sentences = Vec::from_iter(places.iter().copied().filter(|&at| is_in_sentence(at)));
+    let mentions = if images == Some(places.len() - in_sentences.len()) {
+        in_sentences
+    } else {
+        places.into_iter().filter(|&at| is_named(at)).collect()
+    };
+
+    let mut marked = (!mentions.is_empty()).then(|| question.to_owned())?;
+    for at in mentions.into_iter().rev() {
+        marked.replace_range(at..at + IMAGE_PLACEHOLDER.len(), MENTIONED_IMAGE);
+    }
+    Some(marked)
 }
 
 /// Turns numbered markers (`<image1>`, `<image_1>`, `<image 1>`) into placeholders and orders the images to match,
@@ -109,6 +145,23 @@ mod tests {
         );
         assert_eq!(place_images("Why?", 2, FirstIfNone).unwrap(), "<image><image>Why?");
         assert!(place_images("<image>Why?", 0, FirstIfNone).unwrap_err().reason.contains("0 image(s)"));
+    }
+
+    #[test]
+    fn a_question_may_speak_of_the_placeholder() {
+        let mark = |text, images| mark_mentions(text, images).map(|text| text.replace(MENTIONED_IMAGE, "WORD"));
+        assert_eq!(mark("What does the <image> tag do?", Some(1)).unwrap(), "What does the WORD tag do?");
+        assert_eq!(mark("Explain `<image>`.", None).unwrap(), "Explain `WORD`.");
+        assert_eq!(mark("<image>What is <image> in SVG?", Some(1)).unwrap(), "<image>What is WORD in SVG?");
+        assert_eq!(mark("What is <image> in SVG?", Some(0)).unwrap(), "What is WORD in SVG?");
+        for (text, images) in [
+            ("See <image> here.", Some(1)),
+            ("Is <image> like <image> too?", Some(1)),
+            ("<image>Why?", Some(0)),
+            ("See <image> here.", None),
+        ] {
+            assert_eq!(mark(text, images), None, "{text}");
+        }
     }
 
     #[test]

@@ -124,6 +124,8 @@ pub struct Record {
     pub prefill: Option<String>,
     /// The name of the set that it belongs to, if its data has several.
     pub set: Option<String>,
+    /// Its column `data_source`, which selects the reward in verl.
+    pub data_source: Option<String>,
 }
 
 impl Record {

@@ -5,9 +5,9 @@
 //! empty is left out, and so is a line with `{?COLUMN}` that the question already contains.
 //!
 //! `data.template` may also be Jinja, in which `{{ content }}` or `{{ content | trim }}` is the question. What follows
-//! the question then replaces the suffix. Jinja that depends on the row in any other way is refused. Both the template
-//! and the system prompt, `template.system`, may be the name of a `.jinja`, `.txt` or `.md` file. A run stores the
-//! text, so a later change to the file only gets a warning when you resume.
+//! the question then replaces the suffix, and no other column is shown. Jinja that depends on the row in any other way
+//! is refused. Both the template and the system prompt, `template.system`, may be the name of a `.jinja`, `.txt` or
+//! `.md` file. A run stores the text, so a later change to the file only gets a warning when you resume.
 //!
 //! With the default template, `context`, `passage` and `hint` columns go before the question. Options (`choices`,
 //! `options`, or columns `A`, `B`, …) follow it as `(A) …`, and after Z as `(27) …`, unless it lists them already. Any

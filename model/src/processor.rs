@@ -40,7 +40,7 @@ use crate::template::{ChatTemplate, template_source};
 use crate::tokens::TextTokenizer;
 use contrastive::Captions;
 use image::RgbImage;
-use quorum_core::text::count;
+use quorum_core::text::{count, restore_mentions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -230,7 +230,7 @@ impl Processor {
         if images > 0 && self.images.is_none() && self.own_tokens.is_none() {
             return Err(blind());
         }
-        let content = if marks == 0 { self.plain(text) } else { interleave(text) };
+        let content = if marks == 0 { self.plain(&restore_mentions(text)) } else { interleave(text) };
         let mut messages = vec![];
         messages.extend(
             system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": self.plain(s)})),
@@ -397,7 +397,7 @@ fn interleave(text: &str) -> Value {
             parts.push(json!({"type": "image"}));
         }
         if !piece.is_empty() {
-            parts.push(json!({"type": "text", "text": piece}));
+            parts.push(json!({"type": "text", "text": restore_mentions(piece)}));
         }
     }
     Value::from(parts)

@@ -156,6 +156,37 @@ def test_half_written_lines_rewinds_late_evaluations_and_sigterm_lose_nothing(ru
     assert reader.history() == expected(302, [4, 8])
 
 
+def test_steps_with_other_results_are_logged_as_a_new_run(run, tracker, reader):
+    run.train(range(1, 4))
+    assert end(run.start(tracker), "stopped") == 0
+    run.rewind(2)
+    run.append("metrics.jsonl", json.dumps({"step": 3, "loss": 9}) + "\n")
+    assert end(run.start(tracker)) == 0
+    if tracker == "wandb":
+        assert reader.history()["train/loss"].count((3, 9)) == 1
+        assert reader.records("run")[-1]["run"]["run_id"] == f"{RUN_ID}-r2"
+    else:
+        assert sorted(held.data.metrics["train/loss"] for held in reader.runs()) == [3 / 8, 9]
+
+
+@pytest.mark.parametrize(("status", "tries_again"), [(503, True), (403, False)])
+def test_wandb_tries_again_after_an_outage_but_not_after_a_refusal(run, monkeypatch, status, tries_again):
+    class Failing(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.send_error(status)
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Failing)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    monkeypatch.setenv("WANDB_BASE_URL", f"http://127.0.0.1:{server.server_port}")
+    monkeypatch.setenv("WANDB_MODE", "online")
+    monkeypatch.setenv("WANDB_API_KEY", "0" * 40)
+    process = run.start("wandb")
+    wait_until(lambda: process.poll() is not None or run.log("wandb").count("a request failed") >= 2, "a second attempt", 240)
+    server.shutdown()
+    assert (process.poll() is None) == tries_again, run.log("wandb")
+    assert "is in use" not in run.log("wandb")
+
+
 def test_wandb_continues_a_stopped_run_in_a_second_folder(run):
     run.evaluate(0)
     run.train(range(1, 5))

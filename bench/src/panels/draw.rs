@@ -136,9 +136,10 @@ struct DrawnRows {
 }
 
 impl Panel {
-    pub fn draw(answers: AnswerKind, voters: VoterKind, dice: &mut Dice) -> Self {
+    /// Without a `size`, the number of voters is drawn too.
+    pub fn draw(answers: AnswerKind, voters: VoterKind, size: Option<usize>, dice: &mut Dice) -> Self {
         let rows = DrawnRows::draw(answers, voters == VoterKind::RightlyConstant, dice);
-        let size = VOTERS[dice.draw_below(VOTERS.len() as u64) as usize];
+        let size = size.unwrap_or_else(|| VOTERS[dice.draw_below(VOTERS.len() as u64) as usize]);
         let common_skill = dice.draw_between(0.65, 0.92);
         let least_skill = if voters.has_scores() && answers.count() > 2 { 0.25 } else { 0.55 };
         let mut votes = Vec::new();

@@ -10,6 +10,8 @@ use trial::{Blanks, MEASURES, PanelResult};
 /// The points of accuracy that a family may lose on average: against a plain majority, and through known labels.
 const BELOW_MAJORITY: f64 = 0.5;
 const COST_OF_LABELS: f64 = 0.3;
+/// The same for two voters, against a coin's choice between them.
+const BELOW_COIN: f64 = 2.0;
 /// The points by which the result may stay below a voter that random labels clearly show to be better, on average.
 const BELOW_BETTER_VOTER: f64 = 2.0;
 
@@ -28,6 +30,9 @@ pub struct PanelsArgs {
     /// Only the kinds of voter whose names contain this text.
     #[arg(long, default_value = "")]
     only: String,
+    /// Give every panel two voters, whose plain majority is a coin's choice. Only the vote then has a limit.
+    #[arg(long)]
+    pairs: bool,
 }
 
 /// The results of some panels.
@@ -64,8 +69,13 @@ impl Family {
         }
     }
 
-    fn list_failures(&self) -> Vec<String> {
-        let limit = |at: usize| if at == 0 { BELOW_MAJORITY } else { COST_OF_LABELS };
+    fn list_failures(&self, args: &PanelsArgs) -> Vec<String> {
+        let limit = |at: usize| match (at, args.pairs) {
+            (0, true) => BELOW_COIN,
+            (0, false) => BELOW_MAJORITY,
+            (_, true) => f64::INFINITY,
+            (_, false) => COST_OF_LABELS,
+        };
         let failed = (0..MEASURES.len()).filter(|&at| self.average(at) < -limit(at));
         failed.map(|at| format!("{}: {} {:.2}", self.name, MEASURES[at], self.average(at))).collect()
     }
@@ -80,7 +90,7 @@ fn measure_family(
     let mut family = Family { name: format!("{answers:?},{voters:?}"), panels: Vec::new() };
     for number in 0..args.panels {
         let mut dice = Dice::new(&family.name, &[args.seed, number]);
-        let panel = Panel::draw(answers, voters, &mut dice);
+        let panel = Panel::draw(answers, voters, args.pairs.then_some(2), &mut dice);
         family.panels.push(blanks.measure(&panel, answers, &mut dice)?);
     }
     Ok(family)
@@ -98,11 +108,11 @@ pub fn run(args: &PanelsArgs) -> anyhow::Result<()> {
         for answers in AnswerKind::ALL {
             let family = measure_family(&blanks, answers, voters, args)?;
             family.print();
-            failures.extend(family.list_failures());
+            failures.extend(family.list_failures(args));
             above_better_voter.extend(family.panels.iter().filter_map(|panel| panel.above_better_voter));
         }
     }
-    if above_better_voter.len() > 1 {
+    if above_better_voter.len() > 1 && !args.pairs {
         print_mean("All,All", "above a clearly better voter", &above_better_voter);
         if average(&above_better_voter) < -BELOW_BETTER_VOTER {
             failures.push(format!("{:.2} points from a clearly better voter", average(&above_better_voter)));
@@ -119,12 +129,12 @@ mod tests {
     /// A few panels are too noisy for the limits, so this takes all kinds of answer together.
     fn list_failures(kinds: &[VoterKind]) -> Vec<String> {
         let blanks = Blanks::new().unwrap();
-        let args = PanelsArgs { panels: 10, seed: 0, tuning: false, only: String::new() };
+        let args = PanelsArgs { panels: 10, seed: 0, tuning: false, only: String::new(), pairs: false };
         let mut failures = Vec::new();
         for &voters in kinds {
             let measure = |answers| measure_family(&blanks, answers, voters, &args).unwrap().panels;
             let family = Family { name: format!("{voters:?}"), panels: AnswerKind::ALL.map(measure).concat() };
-            failures.extend(family.list_failures());
+            failures.extend(family.list_failures(&args));
         }
         failures
     }
@@ -144,7 +154,7 @@ mod tests {
     fn labels_overrule_a_voter_that_makes_up_a_value_for_every_row() {
         // Two voters label 60 rows of a field that is mostly absent, and one of them answers at random.
         let mut dice = Dice::new("MostlyAbsent,Blind", &[1, 45]);
-        let panel = Panel::draw(AnswerKind::MostlyAbsent, VoterKind::Blind, &mut dice);
+        let panel = Panel::draw(AnswerKind::MostlyAbsent, VoterKind::Blind, None, &mut dice);
         let result = Blanks::new().unwrap().measure(&panel, AnswerKind::MostlyAbsent, &mut dice).unwrap();
         assert!(result.above_better_voter.unwrap() > -BELOW_BETTER_VOTER);
     }

@@ -19,7 +19,7 @@ pub use help::parse_or_exit;
 pub use training::rewind;
 
 use crate::models::export_options::{Dtype, ExportOptions};
-use crate::options::command_line::is_model_key;
+use crate::options::flag_places::FlagPlaces;
 use crate::options::{RunOptions, typed_words};
 use crate::runs::subrun::ReportedFailure;
 use clap::{CommandFactory, Parser, Subcommand};
@@ -59,7 +59,7 @@ use training::{export, extend, plan, probe, resume, train};
 
 /// Quorum improves a vision-language model on your images, without labels.
 #[derive(Debug, Parser)]
-#[command(name = help::program_name(), version, max_term_width = 110)]
+#[command(name = help::program_name(), version, max_term_width = 110, args_override_self = true)]
 #[command(mut_args(help::share_option), mut_subcommands(|command| help::organize("", command)), by_job())]
 pub struct Cli {
     // First, because reading the other fields consumes the matches.
@@ -225,6 +225,7 @@ pub fn collect_repeated_flags(cli: &mut Cli) {
     let line = help::read_command_line();
     let words = || line.iter().map(|word| word.to_string_lossy().into_owned());
     cli.run.set = values_of("--set", words());
+    cli.run.flag_places = FlagPlaces::find(words(), cli.bare_data.0.as_deref());
     cli.run.voter = values_of("--voter", words());
     cli.run.voter_weight = values_of("--voter-weight", words());
     cli.run.known_labels = values_of("--known-labels", words());
@@ -290,11 +291,6 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
 
     if cli.typed.is_unused("reward") {
         cli.run.reward = Default::default();
-    }
-
-    let mut keys = cli.run.set.iter().filter_map(|setting| setting.split('=').next());
-    if let Some(key) = keys.find(|key| is_model_key(key) && *key != "model.path") {
-        anyhow::ensure!(cli.run.model.is_none(), "the model is named twice; remove --model or {key}");
     }
 
     let bare_data = place_bare_data(&mut cli)?;

@@ -3,8 +3,8 @@
 use crate::answers::rows::Row;
 use quorum_data::schema::{ColumnType, ItemShares, Schema, is_ambiguous};
 use quorum_preflight::prepare::labels_file::{
-    Cells, NO_ANSWER_FITS, field_columns, join_cells, name_runner_up_column, note_conflicts, runner_up_columns,
-    show_runner_up,
+    Cells, DISPUTED, NO_ANSWER_FITS, field_columns, join_cells, name_runner_up_column, note_conflicts,
+    runner_up_columns, show_runner_up,
 };
 use quorum_votes::ballot::Ballot;
 use quorum_votes::fusion::Fusion;
@@ -18,6 +18,7 @@ pub(super) struct LabelledCell {
     pub cells: Cells,
     runner_up: Option<String>,
     ballots: Vec<Ballot>,
+    is_disputed: bool,
     /// The winner of the vote, if it is a number or a date that can be read in two ways.
     ambiguous: Option<String>,
     pub item_shares: Option<ItemShares>,
@@ -33,6 +34,7 @@ impl LabelledCell {
             ambiguous: answer.answer().filter(|label| is_ambiguous(label)).map(str::to_owned),
             item_shares: answer.find_standing_shares().cloned(),
             has_gap: answer.has_gap(),
+            is_disputed: answer.is_disputed,
             ballots: answer.ballots,
         }
     }
@@ -56,7 +58,8 @@ impl<'a> LineFormat<'a> {
                 if wants_runner_ups {
                     columns.extend(runner_up_columns(schema));
                 }
-                columns.into_iter().map(|column| (column.name, column.column_type)).collect()
+                let disputed = (!schema.has_field(DISPUTED)).then(|| (DISPUTED.to_owned(), ColumnType::Text));
+                columns.into_iter().map(|column| (column.name, column.column_type)).chain(disputed).collect()
             }
             None => list_plain_columns(&fusion.voters, !inputs.config.data.choice_ids.is_empty()),
         };
@@ -95,6 +98,7 @@ impl<'a> LineFormat<'a> {
         line.insert("source".into(), cell.cells.source(&self.credit).into());
         line.insert("error".into(), self.join_errors(cell).into());
         line.insert("runner_up".into(), cell.runner_up.clone().into());
+        line.insert(DISPUTED.into(), cell.is_disputed.into());
         line
     }
 
@@ -103,6 +107,9 @@ impl<'a> LineFormat<'a> {
         labels.resize(schema.questions.len(), Cells::default());
         let mut line = join_cells(schema, &labels, &self.credit);
         line.insert("error".into(), self.explain_gaps(schema, cells).into());
+        let disputed = schema.by_field(cells).filter(|(_, cells)| cells.iter().any(|cell| cell.is_disputed));
+        let disputed = Vec::from_iter(disputed.map(|(field, _)| field.name.as_str()));
+        line.entry(DISPUTED).or_insert((!disputed.is_empty()).then(|| disputed.join(", ")).into());
         for (field, cells) in schema.by_field(cells).filter(|_| self.has_runner_ups) {
             let runner_up = cells.first().and_then(|cell| Some(show_runner_up(field, cell.runner_up.as_ref()?)));
             line.extend(name_runner_up_column(schema, field).map(|name| (name, runner_up.into())));
@@ -148,6 +155,7 @@ pub(super) fn list_plain_columns(voters: &[String], has_ids: bool) -> Vec<(Strin
     columns.push(("confidence".to_owned(), ColumnType::Real));
     columns.extend(voters.iter().enumerate().map(|(index, voter)| text(&name_voter_column(index, voter))));
     columns.extend(["source", "error", "image_hash", "runner_up"].map(text));
+    columns.push((DISPUTED.to_owned(), ColumnType::Truth));
     columns
 }
 

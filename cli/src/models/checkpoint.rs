@@ -51,17 +51,17 @@ fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
     let Some(best) = BestStep::find(&evaluations, questions, 1..=history.committed()) else {
         bail!("--step best: run {name} has evaluated no trained step; that needs --test and eval.every")
     };
-    if let Some(start) = BestStep::find(&evaluations, questions, [0]).filter(|start| start.greedy > best.greedy) {
+    if let Some(start) = BestStep::find(&evaluations, questions, [0]).filter(|start| start.score() > best.score()) {
         bail!(
-            "--step best: the start model of run {name} was the best, with {:.1} % against {:.1} % after step {}; keep \
+            "--step best: the start model of run {name} was the best, with {} against {} after step {}; keep \
              it, or name a step",
-            100.0 * start.greedy,
-            100.0 * best.greedy,
+            start.describe_score(),
+            best.describe_score(),
             best.step
         );
     }
     match BestStep::find(&evaluations, questions, list_saved_steps(run, &history.checkpoints())) {
-        Some(saved) if saved.greedy == best.greedy => Ok(saved.step),
+        Some(saved) if saved.score() == best.score() => Ok(saved.step),
         _ => bail!("--step best: step {} of run {name} was the best, but has no checkpoint; name a step", best.step),
     }
 }

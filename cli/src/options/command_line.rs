@@ -39,5 +39,5 @@ pub(crate) fn format_own_command(is_dropped: impl Fn(&str, Option<&str>) -> bool
 
 /// Whether a key names the model, in Quorum or in another trainer.
 pub(crate) fn is_model_key(key: &str) -> bool {
-    ["model.path", "actor_rollout_ref.model.path", "worker.actor.model.model_path"].contains(&key)
+    ["model.path", "actor_rollout_ref.model.path", "worker.actor.model.model_path", "model_name_or_path"].contains(&key)
 }

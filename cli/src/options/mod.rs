@@ -4,6 +4,7 @@ pub(crate) mod address;
 pub(crate) mod auto;
 mod choices;
 pub(crate) mod command_line;
+pub(crate) mod flag_places;
 mod hardware;
 mod request;
 mod schema;
@@ -30,7 +31,8 @@ pub struct RunOptions {
     /// Labelled data for measuring held-out accuracy. Repeatable, with a curve for each set (data.test).
     #[arg(long, value_name = "PATH", overrides_with = "test")]
     pub test: Option<PathBuf>,
-    /// Ask this question about every image. Replaces any questions in --data and --test (data.template).
+    /// Ask this question about every image. Replaces any questions in --data and --test, unless it has {question} in
+    /// it (data.template).
     #[arg(long, value_name = "TEXT", value_parser = parse_question)]
     pub question: Option<String>,
     /// For models that answer in a few words: no reasoning suffix, at most 16 new tokens, and whole responses are
@@ -87,14 +89,16 @@ pub struct RunOptions {
     /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). The name of a built-in reward works too.
     #[arg(long, value_name = "FILE.py:FUNCTION")]
     pub reward: Vec<String>,
-    /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT or verl. Their KEY=VALUE arguments may follow as they
-    /// are.
+    /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT, verl or TRL. Their KEY=VALUE arguments may follow as
+    /// they are.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Set a configuration key, e.g. run.epochs=3, run.steps=100 or optim.learning_rate=1e-4. Repeatable, and
-    /// overrides other options.
+    /// Set a configuration key, e.g. run.epochs=3, run.steps=100 or optim.learning_rate=1e-4. Repeatable. Of two
+    /// options that set one key, the later wins.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    #[arg(skip)]
+    pub(crate) flag_places: flag_places::FlagPlaces,
     /// Rollout workers to start on this machine.
     /// With 0, training waits for a learner and workers that you start yourself.
     #[arg(long, default_value_t = 0, value_name = "N")]

@@ -1,11 +1,13 @@
 //! Turns the flags into `KEY=VALUE` settings. Their order matters: a later setting overrides an earlier one.
 
 use super::RunOptions;
+use super::flag_places::FlagSetting;
 use quorum_core::config::{self, SHORT_ANSWERS};
 use quorum_data::template::Template;
 use quorum_preflight::prepare::RunRequest;
 use quorum_preflight::prepare::labels_file::find_run;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 /// What `--answers-only` sets.
 const ANSWERS_ONLY: [&str; 4] = ["teacher.every=0", "teacher.rate=1", "teacher.final_rate=0", "eval.enabled=false"];
@@ -69,19 +71,20 @@ impl RunOptions {
         }
         set.extend(self.short_answer_settings());
         set.extend(schema_settings);
-
         set.extend(read_environment_settings());
-        self.add_model_and_data_settings(&mut set, scoring_key);
-        self.add_voter_settings(&mut set);
-        self.add_reward_settings(&mut set);
-        if !self.report_to.is_empty() {
-            let trackers = Vec::from_iter(self.report_to.iter().map(String::as_str).filter(|name| *name != "none"));
-            set.push(format!("run.report_to={}", toml::Value::from(trackers)));
+        if self.choices.is_some() {
+            set.push(format!("{scoring_key}=true"));
         }
-        if !self.hosts.is_empty() {
-            set.push(format!("cluster.hosts={}", toml::Value::from(self.hosts.clone())));
+        // If known labels come from a run, its voters' answers are reused.
+        if let Some(run) = self.known_labels.iter().rev().find_map(|source| find_run(source.as_ref())) {
+            set.push(format_text_setting("teacher.run", &run.to_string_lossy()));
         }
-        set.extend(self.list_typed_settings());
+
+        let of_flags = [self.list_input_settings(), self.list_method_settings(), self.list_hardware_settings()];
+        let overruled_recipes = &self.set[..self.flag_places.locate("--recipe").min(self.set.len())];
+        let mut typed = self.flag_places.merge(of_flags.into_iter().flatten().collect(), &self.set);
+        typed.retain(|setting| !setting.starts_with("recipe=") || !overruled_recipes.contains(setting));
+        set.extend(typed);
         if self.answers_only {
             set.extend(ANSWERS_ONLY.map(str::to_owned));
         }
@@ -90,95 +93,82 @@ impl RunOptions {
             set,
             resume: self.resume.clone(),
             insecure: self.insecure,
-            has_fixed_question: self.question.is_some(),
-            fits_images: self.auto.is_some(),
+            has_fixed_question: self.question.as_deref().is_some_and(|text| !wraps_question(text)),
         }
-    }
-
-    /// Those of `--set`, and of the flags that override it.
-    fn list_typed_settings(&self) -> Vec<String> {
-        let mut set = self.set.clone();
-        if let Some(ranks) = self.ranks {
-            set.push(format!("learner.ranks={ranks}"));
-        }
-        if self.colocate {
-            set.push("cluster.colocate=true".to_owned());
-        }
-        set
     }
 
     /// The keys that the user has set by name. What a recipe or a flag such as `--choices` implies is not among them.
     pub(super) fn list_given_keys(&self) -> BTreeSet<String> {
-        let set = [read_environment_settings(), self.list_typed_settings()].concat();
-        config::list_given_keys(self.config.as_deref(), &set)
+        let typed = self.flag_places.merge(self.list_hardware_settings(), &self.set);
+        config::list_given_keys(self.config.as_deref(), &[read_environment_settings(), typed].concat())
     }
 
-    fn add_model_and_data_settings(&self, set: &mut Vec<String>, scoring_key: &str) {
-        if let Some(preset) = &self.preset {
-            set.push(format_text_setting("preset", preset));
-        }
-        let paths = [
-            ("model.path", &self.model),
-            ("data.train", &self.data),
-            ("data.test", &self.test),
-            ("run.dir", &self.out),
+    fn list_input_settings(&self) -> Vec<FlagSetting> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+        let template = self
+            .question
+            .as_ref()
+            .map(|text| if wraps_question(text) { text.clone() } else { Template::literal(text) });
+        let texts = [
+            ("--preset", "preset", self.preset.clone()),
+            ("--model", "model.path", path(&self.model)),
+            ("--data", "data.train", path(&self.data)),
+            ("--test", "data.test", path(&self.test)),
+            ("--out", "run.dir", path(&self.out)),
+            ("--question", "data.template", template),
+            ("--locale", "data.locale", self.locale.clone()),
+            ("--pages", "data.pages", self.pages.clone()),
         ];
-        for (key, path) in paths {
-            if let Some(path) = path {
-                set.push(format_text_setting(key, &path.to_string_lossy()));
-            }
+        let mut set = Vec::new();
+        for (flag, key, text) in texts {
+            set.extend(text.map(|text| FlagSetting { flag, setting: format_text_setting(key, &text) }));
         }
-
-        if let Some(question) = &self.question {
-            set.push(format_text_setting("data.template", &Template::literal(question)));
-        }
-        if let Some(choices) = &self.choices {
-            set.extend(choices.settings());
-            set.push(format!("{scoring_key}=true"));
-        }
-        if let Some(locale) = &self.locale {
-            set.push(format_text_setting("data.locale", locale));
-        }
-        if let Some(pages) = &self.pages {
-            set.push(format_text_setting("data.pages", pages));
-        }
-        if self.split_pages {
-            set.push("data.split_pages=true".to_owned());
-        }
-        if self.int8 {
-            set.push("model.int8=true".to_owned());
-        }
+        let choices = self.choices.iter().flat_map(|choices| choices.settings());
+        set.extend(choices.map(|setting| FlagSetting { flag: "--choices", setting }));
+        set.extend(self.split_pages.then(|| make_setting("--split-pages", "data.split_pages", true)));
+        set.extend(self.int8.then(|| make_setting("--int8", "model.int8", true)));
+        set
     }
 
-    fn add_reward_settings(&self, set: &mut Vec<String>) {
+    fn list_method_settings(&self) -> Vec<FlagSetting> {
+        let mut set = Vec::new();
         match &self.reward[..] {
             [] => {}
-            [name] if !name.contains(['.', ':']) => set.push(format_text_setting("rollout.reward", name)),
+            [name] if !name.contains(['.', ':']) => set.push(make_setting("--reward", "rollout.reward", name.as_str())),
             functions => {
-                set.push("rollout.reward=function".to_owned());
-                set.push(format!("rollout.reward_functions={}", toml::Value::from(functions.to_vec())));
+                set.push(make_setting("--reward", "rollout.reward", "function"));
+                set.push(make_setting("--reward", "rollout.reward_functions", functions.to_vec()));
             }
         }
-    }
-
-    fn add_voter_settings(&self, set: &mut Vec<String>) {
-        // If known labels come from a run, its voters' answers are reused.
-        let reviewed_run = self.known_labels.iter().rev().find_map(|source| find_run(source.as_ref()));
-        if let Some(run) = reviewed_run {
-            set.push(format_text_setting("teacher.run", &run.to_string_lossy()));
-        }
-
         let lists = [
-            ("teacher.voters", &self.voter),
-            ("teacher.weights", &self.voter_weight),
-            ("teacher.known_labels", &self.known_labels),
+            ("--voter", "teacher.voters", &self.voter),
+            ("--voter-weight", "teacher.weights", &self.voter_weight),
+            ("--known-labels", "teacher.known_labels", &self.known_labels),
+            ("--host", "cluster.hosts", &self.hosts),
         ];
-        for (key, values) in lists {
-            if !values.is_empty() {
-                set.push(format!("{key}={}", toml::Value::from(values.clone())));
-            }
+        for (flag, key, values) in lists {
+            set.extend((!values.is_empty()).then(|| make_setting(flag, key, values.clone())));
         }
+        if !self.report_to.is_empty() {
+            let trackers = Vec::from_iter(self.report_to.iter().map(String::as_str).filter(|name| *name != "none"));
+            set.push(make_setting("--report-to", "run.report_to", trackers));
+        }
+        set
     }
+
+    fn list_hardware_settings(&self) -> Vec<FlagSetting> {
+        let ranks = self.ranks.map(|ranks| make_setting("--ranks", "learner.ranks", ranks));
+        ranks.into_iter().chain(self.colocate.then(|| make_setting("--colocate", "cluster.colocate", true))).collect()
+    }
+}
+
+/// Whether the text of `--question` is a template around the data's own question.
+fn wraps_question(text: &str) -> bool {
+    text.contains("{question}")
+}
+
+fn make_setting(flag: &'static str, key: &str, value: impl Into<toml::Value>) -> FlagSetting {
+    FlagSetting { flag, setting: format!("{key}={}", value.into()) }
 }
 
 fn read_environment_settings() -> Vec<String> {

@@ -16,7 +16,8 @@ pub(crate) fn remember(options: &RunOptions, bare_data: Option<&Path>) {
     let inherited = std::env::var(VARIABLE).unwrap_or_default();
     let mut words: TypedWords = serde_json::from_str(&inherited).unwrap_or_default();
     let mut add = |key: &str, word: &str, is_given: bool| {
-        let is_overridden = options.set.iter().any(|setting| setting.split('=').next().map(str::trim) == Some(key));
+        let mut later_settings = options.set.iter().skip(options.flag_places.locate(word));
+        let is_overridden = later_settings.any(|setting| setting.split('=').next().map(str::trim) == Some(key));
         if is_given && !is_overridden {
             words.insert(key.to_owned(), word.to_owned());
         }

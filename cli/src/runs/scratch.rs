@@ -80,6 +80,7 @@ pub(crate) fn make_rendered_data_section(given: &DataSection, data: &Path, image
         image_placement: if given.schema.is_empty() { ImagePlacement::AsWritten } else { given.image_placement },
         // The template was applied before the questions were written.
         template: "{question}".into(),
+        add_columns: true,
         answer_form: AnswerForm::AsWritten,
         train_labels: String::new(),
         test: String::new(),

@@ -216,7 +216,7 @@ mod tests {
         let gain = |change, low, high| Gain { change, interval: [low, high] };
         let greedy = gain(greedy[0], greedy[1], greedy[2]);
         let sampled = gain(mean, mean - 0.01, mean + 0.01);
-        Gains { greedy, mean: sampled, mean_cool: sampled, vote: sampled, valid: None, where_valid: None }
+        Gains { greedy, mean: sampled, mean_cool: sampled, vote: sampled, valid: None, where_valid: None, reward: None }
     }
 
     #[test]

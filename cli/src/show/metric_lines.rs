@@ -47,13 +47,15 @@ pub(super) fn format_step_metrics(metrics: &Value, pace: StepPace) -> Vec<String
 pub(super) fn format_evaluation(version: u64, metrics: &EvalMetrics) -> String {
     let percent =
         |value: f64, [low, high]: [f64; 2]| format!("{:.1} % [{:.1}, {:.1}]", 100.0 * value, 100.0 * low, 100.0 * high);
-    format!(
-        "{} on {} held-out rows: greedy {}  mean {}  mean at low temperature {}  vote {}",
-        model_after(version),
-        metrics.n,
-        percent(metrics.greedy, metrics.greedy_interval),
-        percent(metrics.mean, metrics.mean_interval),
-        percent(metrics.mean_cool, metrics.mean_cool_interval),
-        percent(metrics.vote, metrics.vote_interval)
-    )
+    let mut figures = Vec::from_iter(metrics.reward.map(|reward| format!("reward {reward}")));
+    if metrics.has_accuracy() {
+        figures.push(format!(
+            "greedy {}  mean {}  mean at low temperature {}  vote {}",
+            percent(metrics.greedy, metrics.greedy_interval),
+            percent(metrics.mean, metrics.mean_interval),
+            percent(metrics.mean_cool, metrics.mean_cool_interval),
+            percent(metrics.vote, metrics.vote_interval)
+        ));
+    }
+    format!("{} on {} held-out rows: {}", model_after(version), metrics.n, figures.join("  "))
 }

@@ -86,7 +86,7 @@ pub struct Report {
     /// With a schema: the fields that collapsed in training, and any loss of valid JSON.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// With `eval.every`: the saved step with the highest held-out greedy accuracy.
+    /// With `eval.every`: the saved step with the best held-out greedy responses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub best: Option<BestStep>,
     /// How many of the start model's clear answers the policy lost. Absent unless the run learns from its own vote.

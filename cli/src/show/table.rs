@@ -6,7 +6,7 @@ use super::measures::MEASURES;
 use super::report::{EvalReport, Report};
 use quorum_core::drift::Drift;
 use quorum_core::text::{count, duration};
-use quorum_votes::evaluate::FieldAccuracy;
+use quorum_votes::evaluate::{BestStep, FieldAccuracy};
 use quorum_votes::outcome::Level;
 use std::fmt::Write;
 
@@ -22,6 +22,7 @@ pub fn table(report: &Report) -> String {
     let mut out = String::new();
     write_drift_warning(&mut out, report);
     out += &(outcome_lines.join("\n") + "\n\n");
+    write_rewards(&mut out, &report.eval);
     write_accuracy(&mut out, &report.eval);
     write_training_summary(&mut out, report);
     write_skipped(&mut out, report);
@@ -42,8 +43,20 @@ fn write_drift_warning(out: &mut String, report: &Report) {
     let _ = writeln!(out);
 }
 
+fn write_rewards(out: &mut String, eval: &EvalReport) {
+    let rewards = [&eval.before, &eval.after].map(|metrics| metrics.as_ref()?.reward);
+    let [Some(before), Some(after)] = rewards else { return };
+    let change = eval.gain.and_then(|gains| gains.reward).map(|gain| gain.to_string()).unwrap_or_default();
+    let _ = writeln!(out, "held-out reward of greedy responses [95 % interval]");
+    let _ = writeln!(out, "before {before}  after {after}");
+    let _ = writeln!(out, "change, paired {change}\n");
+}
+
 fn write_accuracy(out: &mut String, eval: &EvalReport) {
     let (Some(before), Some(after)) = (&eval.before, &eval.after) else { return };
+    if !before.has_accuracy() && !after.has_accuracy() {
+        return;
+    }
     let rows = if eval.trained_on == 0 { "held-out" } else { "test" };
     let _ = writeln!(out, "{rows} accuracy, % [95 % interval], n = {}", after.n);
     if before.valid.is_some() {
@@ -144,11 +157,11 @@ fn write_paths(out: &mut String, report: &Report) {
             }
             let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
         }
-        let start_accuracy = report.eval.before.as_ref().map_or(0.0, |start| start.greedy);
+        let start_score = report.eval.before.as_ref().map_or(f64::MIN, |start| BestStep::new(0, start).score());
         if let Some(best) =
-            report.best.filter(|best| best.greedy >= start_accuracy && Some(best.step) != report.export_step)
+            report.best.filter(|best| best.score() >= start_score && Some(best.step) != report.export_step)
         {
-            let _ = writeln!(out, "best step      {}, with {:.1} % greedy", best.step, 100.0 * best.greedy);
+            let _ = writeln!(out, "best step      {}, with {}", best.step, best.describe_score());
             let _ = writeln!(out, "               quorum export {quoted_dir} --step best --to DIR");
         }
     }
@@ -184,6 +197,7 @@ mod tests {
     #[test]
     fn the_table_shows_changes_in_points() {
         let metrics = |greedy| EvalMetrics {
+            reward: None,
             greedy,
             mean: 0.5,
             mean_cool: 0.5,

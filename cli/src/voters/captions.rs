@@ -1,5 +1,6 @@
 //! Shows what a contrastive voter compares images with, since it never sees the question.
 
+use anyhow::ensure;
 use quorum_cluster::foreign::printable;
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
@@ -25,15 +26,17 @@ pub(super) fn collect_answer_lists(config: &RunConfig) -> Vec<Vec<Vec<String>>> 
     enumerations.map(|question| field_list(question)).collect()
 }
 
-/// Shows a caption of these answers, each a name with its synonyms, and warns if they describe no image.
-pub(super) fn announce(voter: &str, config: &RunConfig, answers: &[Vec<String>]) {
-    for note in describe(voter, &config.teacher.caption, answers) {
+/// Shows a caption of these answers, each a name with its synonyms, and warns if some describe no image.
+/// Fails if none does, unless the user has written the caption.
+pub(super) fn announce(voter: &str, config: &RunConfig, answers: &[Vec<String>]) -> anyhow::Result<()> {
+    for note in describe(voter, &config.teacher.caption, answers)? {
         notify(&note);
     }
+    Ok(())
 }
 
 /// As [`announce`], for the options of multiple-choice rows.
-pub(super) fn announce_options(voter: &str, inputs: &RunInputs, records: &[&Record]) {
+pub(super) fn announce_options(voter: &str, inputs: &RunInputs, records: &[&Record]) -> anyhow::Result<()> {
     let mut texts = BTreeSet::new();
     for record in records {
         if inputs.uses_list(record) || record.field.is_some() {
@@ -47,36 +50,33 @@ pub(super) fn announce_options(voter: &str, inputs: &RunInputs, records: &[&Reco
         }
     }
     let answers: Vec<_> = texts.into_iter().map(|text| vec![text]).collect();
-    announce(voter, &inputs.config, &answers);
+    announce(voter, &inputs.config, &answers)
 }
 
-fn describe(voter: &str, template: &str, answers: &[Vec<String>]) -> Vec<String> {
+fn describe(voter: &str, template: &str, answers: &[Vec<String>]) -> anyhow::Result<Vec<String>> {
     if answers.is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
-    let caption = printable(&fill_caption(template, "<choice>"), 200);
-    let mut notes = vec![format!("{voter} compares each image with the captions \"{caption}\" (teacher.caption)")];
-
-    let meaningless = quote_meaningless_answers(template, answers);
-    if !meaningless.is_empty() {
-        notes.push(format!(
-            "warning: {voter} never sees the question, and answers such as {} describe no image, so its labels may \
-             mean nothing; name what is seen, as in `cracked tile` and `intact tile`, or use a VLM as the voter",
-            meaningless.join(", ")
-        ));
-    }
-    notes
-}
-
-/// Quotes the first few answers whose captions describe no image.
-fn quote_meaningless_answers(template: &str, answers: &[Vec<String>]) -> Vec<String> {
     // A caption of the user's own, such as `the digit {}`, can give a number or a letter its meaning.
     let is_default_template = template == RunConfig::default().teacher.caption;
     let are_codes = is_default_template && answers.iter().flatten().all(|name| is_code(name));
+    let meaningless =
+        Vec::from_iter(answers.iter().filter(|names| are_codes || names.iter().all(|name| is_reply(name))));
+    let first_names = meaningless.iter().filter_map(|names| names.first()).take(MAX_NAMED_ANSWERS);
+    let examples = Vec::from_iter(first_names.map(|name| format!("`{}`", printable(name, 40)))).join(", ");
+    let fault = format!("{voter} never sees the question, and answers such as {examples} describe no image");
+    let remedy = "name what is seen, as in `cracked tile` and `intact tile`, or use a VLM as the voter";
+    ensure!(
+        !is_default_template || meaningless.len() < answers.len(),
+        "{fault}; {remedy}. A caption such as --set 'teacher.caption=the digit {{}}' can give them a meaning too"
+    );
 
-    let meaningless = answers.iter().filter(|names| are_codes || names.iter().all(|name| is_reply(name)));
-    let first_names = meaningless.filter_map(|names| names.first());
-    first_names.take(MAX_NAMED_ANSWERS).map(|name| format!("`{}`", printable(name, 40))).collect()
+    let caption = printable(&fill_caption(template, "<choice>"), 200);
+    let mut notes = vec![format!("{voter} compares each image with the captions \"{caption}\" (teacher.caption)")];
+    if !meaningless.is_empty() {
+        notes.push(format!("warning: {fault}, so its labels may mean nothing; {remedy}"));
+    }
+    Ok(notes)
 }
 
 fn is_reply(name: &str) -> bool {
@@ -95,17 +95,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_answers_that_describe_no_image_get_a_warning() {
-        let notes = |list: &str| {
+    fn answers_that_describe_no_image_are_refused_without_a_caption() {
+        let usual = RunConfig::default().teacher.caption;
+        let notes = |caption: &str, list: &str| {
             let answers: Vec<_> = list.split('|').map(|names| names.split(',').map(String::from).collect()).collect();
-            describe("clip", &RunConfig::default().teacher.caption, &answers)
+            describe("clip", caption, &answers)
         };
-        for list in ["Yes|No", "true|false", "OK|NG", "ok|scratch", "0|1", "y|n", "class_0|class_1"] {
-            assert!(notes(list)[1].contains("never sees the question"), "{list}");
+        for list in ["Yes|No", "true|false", "OK|NG", "0|1", "y|n", "class_0|class_1"] {
+            assert!(notes(&usual, list).unwrap_err().to_string().contains("never sees the question"), "{list}");
+            assert!(notes("a sign that says {}", list).is_ok(), "{list}");
         }
+        assert!(notes(&usual, "ok|scratch").unwrap()[1].contains("never sees the question"));
         for list in ["banana|other", "yes,banana|no,other fruit", "猫|犬"] {
-            assert_eq!(notes(list).len(), 1, "{list}");
+            assert_eq!(notes(&usual, list).unwrap().len(), 1, "{list}");
         }
-        assert!(notes("red_apple|pear")[0].contains("\"a photo of a <choice>.\""));
+        assert!(notes(&usual, "red_apple|pear").unwrap()[0].contains("\"a photo of a <choice>.\""));
     }
 }

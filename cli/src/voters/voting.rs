@@ -201,6 +201,9 @@ impl Voters {
             "a contrastive model only chooses among answers: give --choices FILE, or a VLM as another --voter to \
              propose them"
         );
+        if self.voters.iter().any(|voter| matches!(voter.kind, VoterKind::Endpoint(_))) {
+            inputs.train().check_images_may_be_sent().map_err(anyhow::Error::msg)?;
+        }
         let has_model = self.voters.iter().any(OpenVoter::is_model);
         let earlier_runs = if has_model { EarlierRun::open_all(inputs, !setup.trains)? } else { Vec::new() };
 

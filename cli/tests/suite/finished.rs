@@ -34,7 +34,7 @@ fn skipped_rows(dir: &Path) -> Vec<serde_json::Value> {
 #[test]
 fn prompts_that_are_too_long_are_skipped_before_the_run() {
     let tmp = tempfile::tempdir().unwrap();
-    let p = prepared(tmp.path(), &["rollout.max_prompt_tokens=22".into()]);
+    let p = prepared(tmp.path(), &["rollout.max_prompt_tokens=22".into(), "data.max_skipped=1".into()]);
     let lines = skipped_rows(tmp.path());
     let train: Vec<_> = lines.iter().filter(|l| l["set"] == "train").collect();
     assert!(!train.is_empty());

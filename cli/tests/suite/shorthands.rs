@@ -15,10 +15,10 @@ fn printed(dir: &Path, args: &[&str]) -> String {
 }
 
 #[test]
-fn the_flags_are_stronger_than_a_recipe_and_weaker_than_settings() {
+fn the_flags_are_stronger_than_a_recipe_and_weaker_than_later_settings() {
     let config = |more: &[&str]| {
         let flags = ["--model=m", "--data=d", "--recipe=ttrl", "--short-answers", "--question=\"{x}\"?", "config"];
-        from_toml(&printed(Path::new("."), &[more, &flags].concat()), "printed").unwrap()
+        from_toml(&printed(Path::new("."), &[&flags, more].concat()), "printed").unwrap()
     };
     let c = config(&[]);
     assert_eq!((&*c.data.template, &*c.data.suffix), ("\"{{x}}\"?", ""));

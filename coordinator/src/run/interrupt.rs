@@ -42,7 +42,8 @@ impl Actor {
                 && self.state.served() >= Some(committed)
                 && self.observed.repeating.is_none();
             let is_overdue = self.epoch.now() - since > self.state.terms().step_seconds;
-            if has_weights && !is_overdue {
+            let is_disk_full = self.pause.waiting(self.epoch.now()).is_some();
+            if has_weights && !is_overdue && !is_disk_full {
                 return;
             }
             self.observed.note(format!(

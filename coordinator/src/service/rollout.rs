@@ -15,7 +15,7 @@ use quorum_proto::v1::{self, SubmitOutcome};
 use quorum_scheduler::{Grant, Refusal, Task, TopUp};
 use quorum_votes::check::{self, Checked};
 use quorum_votes::pool;
-use quorum_votes::reward_program::RewardDetails;
+use quorum_votes::reward_program::{RewardDetails, RewardProgram};
 use quorum_votes::sample_only::SampleOnly;
 use std::sync::{Arc, Once};
 use tonic::{Request, Response, Status};
@@ -179,7 +179,11 @@ impl RolloutService {
         let mut answers = check::validate(inputs, task, group.version, &group).map_err(invalid_group)?;
 
         let mut extractor = self.shared.reader.as_ref();
-        let mut reward_program = self.shared.reward_program.as_ref().filter(|_| task.purpose.trains());
+        let mut reward_program = self
+            .shared
+            .reward_program
+            .as_ref()
+            .filter(|_| task.purpose.trains() || RewardProgram::validates(inputs, task.purpose));
         if extractor.is_some() || reward_program.is_some() {
             // A program may take longer than the lease has left, so the lease is kept from expiring.
             let is_still_needed = self.shared.run.hold(caller, lease).await.map_err(SubmissionError::Actor)?;
@@ -195,13 +199,19 @@ impl RolloutService {
             let extracted = extracted.map_err(SubmissionError::UserProgram)?;
             (group, answers) = check::vote_again(inputs, task, group, extracted);
         }
+        let mut scores = None;
+        if let Some(program) = reward_program.filter(|_| task.purpose.grades()) {
+            scores = program.score(inputs, task.purpose, &group).await.map_err(SubmissionError::UserProgram)?;
+        }
         let mut checked = check::reward_or_grade(inputs, task, group, answers).map_err(invalid_group)?;
 
         let mut details = RewardDetails::default();
-        if let Some(reward_program) = reward_program
-            && let Checked::Train(group) = &mut checked
-        {
-            details = reward_program.reward(inputs, group).await.map_err(SubmissionError::UserProgram)?;
+        match (&mut checked, reward_program) {
+            (Checked::Train(group), Some(program)) => {
+                details = program.reward(inputs, group).await.map_err(SubmissionError::UserProgram)?;
+            }
+            (Checked::Eval(graded), _) => graded.rewards = scores,
+            _ => {}
         }
         if details.lowered > 0 {
             self.lowered_warning.call_once(|| quorum_cluster::logging::notify(LOWERED));

@@ -73,7 +73,11 @@ pub(super) fn summarize_evaluations(evaluations: &Value, config: &RunConfig, tra
 
     let start = &evaluations["0"];
     if let Some(accuracy) = start["greedy"].as_f64() {
-        outcome.finding = format!("{:.1} % at the start; measured again after step {next_step}", 100.0 * accuracy);
+        let score = match start["reward"]["greedy"].as_f64().filter(|_| start["reward"]["decides"] == true) {
+            Some(reward) => format!("a reward of {reward:.3}"),
+            None => format!("{:.1} %", 100.0 * accuracy),
+        };
+        outcome.finding = format!("{score} at the start; measured again after step {next_step}");
         let rows = TestRows { count: start["n"].as_u64().unwrap_or(0), trained_on };
         outcome.evidence = format!("the start model's greedy answers to {rows}");
         outcome.is_start_only = true;

@@ -143,6 +143,7 @@ pub fn reward_or_grade(
         vote: &group.vote,
         taught: None,
         label: label.as_deref(),
+        source: record.data_source.as_deref(),
     };
     let tokens = group.count_tokens();
     match task.purpose {

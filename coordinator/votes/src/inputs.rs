@@ -75,7 +75,7 @@ pub struct RunInputs {
     pub within: Option<PathBuf>,
     /// Whether the model is a voter's, and not the start model of the command that asks it.
     pub is_other_model: bool,
-    /// Whether `data.max_pixels` was derived for this model, and not set.
+    /// Whether `data.max_pixels` or `data.max_tiles` was derived for this model, and not set.
     pub has_derived_pixels: bool,
     train: Dataset,
     test: Option<Dataset>,
@@ -99,6 +99,8 @@ pub struct RunInputs {
     pub audit_labels: HashMap<u64, String>,
     /// The training rows with all their columns, in a run with reward functions.
     pub source_rows: HashMap<u64, SourceRow>,
+    /// The same for the held-out rows, if the functions score them.
+    pub test_source_rows: HashMap<u64, SourceRow>,
     pub drift: DriftAnchors,
     /// Grey images and drawn pages, which are added when a prompt first has them.
     later_blobs: Mutex<HashMap<String, ImageBytes>>,
@@ -162,6 +164,7 @@ impl RunInputs {
             earlier_rows: Vec::new(),
             audit_labels: HashMap::new(),
             source_rows: HashMap::new(),
+            test_source_rows: HashMap::new(),
             later_blobs: Mutex::default(),
             listed_names: OnceLock::new(),
             answers_in_use: OnceLock::new(),

@@ -1,6 +1,7 @@
-//! Did the model get better? The headline of every report, from the paired change in held-out greedy accuracy alone.
+//! Did the model get better? The headline of every report, from the paired change in held-out greedy accuracy, or
+//! in the score of the reward functions.
 
-use super::evaluate::{Gain, Gains};
+use super::evaluate::{Gain, Gains, RewardGain};
 use super::forgetting::Forgetting;
 use quorum_core::health::NoSignal;
 use quorum_core::text::count;
@@ -114,6 +115,9 @@ impl Outcome {
         let greedy = gains.greedy;
         let steps = count(steps, "step");
         let questions = rows.to_string();
+        if let Some(reward) = gains.reward.filter(|reward| reward.decides) {
+            return Self::from_reward(reward, greedy, &format!("in {steps}, on {questions}"), rows);
+        }
         let Shortfall { questions: more, change } = Shortfall::estimate(greedy, rows.count);
 
         let mut outcome = Self::measured(greedy, &questions, &format!("{more:.0} more labelled rows"));
@@ -136,6 +140,26 @@ impl Outcome {
             outcome.evidence =
                 format!("on {questions}, the share of valid JSON rose by {:.1} points", 100.0 * valid.change);
             outcome.next = "ask the start model field by field with quorum compare RUN_DIR --by-labels".into();
+        }
+        outcome
+    }
+
+    /// `accuracy` is only mentioned, since Quorum may be unable to read the answers that the functions read.
+    fn from_reward(reward: RewardGain, accuracy: Gain, circumstances: &str, rows: TestRows) -> Self {
+        let Gain { change, interval: [low, high] } = reward.gain;
+        let mut outcome = Self::measured(reward.gain, "", "four times as many held-out rows");
+        outcome.line = format!("the reward of greedy responses changed by {reward} {circumstances}");
+        outcome.finding = match outcome.level {
+            Level::Improved => format!("the reward is {change:.3} higher than the start model's"),
+            Level::Worse => format!("the reward is {:.3} lower than the start model's", -change),
+            _ if change == 0.0 => "the reward is the same on these rows".into(),
+            _ => format!("the reward changed by {change:+.3}, which may be chance"),
+        };
+        outcome.evidence = format!("on {rows}, the 95 % interval is {low:+.3} to {high:+.3}");
+        if accuracy.change != 0.0 {
+            let remark = format!("; accuracy by Quorum's grader changed by {accuracy} points");
+            outcome.line += &remark;
+            outcome.evidence += &remark;
         }
         outcome
     }

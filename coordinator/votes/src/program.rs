@@ -22,7 +22,11 @@ const TRIES: u32 = 2;
 /// Size limit of an answer, in bytes.
 const LONGEST: u64 = 1 << 24;
 /// Bytes read from the end of a log to find its last line.
-const TAIL: i64 = 4096;
+const TAIL: u64 = 4096;
+/// A log that grows beyond the first size keeps only its end, of the second.
+const MAX_LOG_BYTES: u64 = 16 << 20;
+const KEPT_LOG_BYTES: u64 = 1 << 20;
+const LOG_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const SCRIPT_EXTENSIONS: [&str; 13] =
     ["py", "sh", "bash", "js", "mjs", "ts", "rb", "pl", "lua", "R", "jl", "php", "jar"];
 
@@ -33,7 +37,7 @@ pub(super) enum NoAnswer {
     Start(io::Error),
     #[error("ended without an answer, twice ({0})")]
     Ended(io::Error),
-    #[error("gave no answer within {0} s (rollout.reward_seconds; its start counts), twice")]
+    #[error("gave no answer within {0} s (see rollout.reward_seconds; its start counts), twice")]
     Late(f64),
     #[error("wrote more than one line for a question; other output belongs on standard error")]
     Unasked,
@@ -117,6 +121,33 @@ impl ProgramPool {
     /// The answer to `line`, without the newline.
     /// Cancelling the call kills the copy, since its late answer would be mistaken for the next one.
     pub async fn ask(&self, line: &str) -> Result<String, NoAnswer> {
+        let mut answer = std::pin::pin!(self.ask_a_copy(line));
+        loop {
+            let answered = timeout(LOG_CHECK_INTERVAL, &mut answer).await;
+            if let Err(error) = self.trim_log() {
+                tracing::debug!("cannot shorten {}: {error}", self.log.display());
+            }
+            if let Ok(answer) = answered {
+                return answer;
+            }
+        }
+    }
+
+    /// The copies append to the log, so they go on at its new end.
+    fn trim_log(&self) -> io::Result<()> {
+        if self.log.metadata()?.len() <= MAX_LOG_BYTES {
+            return Ok(());
+        }
+        let kept = format!("[earlier output was removed]\n{}", read_tail(&self.log, KEPT_LOG_BYTES)?);
+        std::fs::write(&self.log, kept)
+    }
+
+    /// Whether the folder of the log still exists.
+    pub fn has_log_folder(&self) -> bool {
+        self.log.parent().is_some_and(Path::is_dir)
+    }
+
+    async fn ask_a_copy(&self, line: &str) -> Result<String, NoAnswer> {
         // Fails only if the semaphore is closed, which never happens.
         let _permit = self.permits.acquire().await;
         let mut failed = 0;
@@ -180,17 +211,16 @@ impl ProgramPool {
 
 /// The last non-blank line of a log, or an empty string.
 pub fn last_line(log: &Path) -> String {
-    let tail = read_tail(log).unwrap_or_default();
+    let tail = read_tail(log, TAIL).unwrap_or_default();
     let last = tail.lines().map(str::trim).rfind(|line| !line.is_empty());
     last.unwrap_or_default().to_owned()
 }
 
-fn read_tail(log: &Path) -> io::Result<String> {
+fn read_tail(log: &Path, length: u64) -> io::Result<String> {
     let mut file = std::fs::File::open(log)?;
-    let length = i64::try_from(file.metadata()?.len()).unwrap_or(TAIL);
-    file.seek(SeekFrom::End(-length.min(TAIL)))?;
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(length)))?;
     let mut bytes = Vec::new();
-    file.take(TAIL.unsigned_abs()).read_to_end(&mut bytes)?;
+    file.take(length).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -281,6 +311,19 @@ mod tests {
         let error = programs(dir.path(), "sleep 60 & sleep 60", 0.2).ask("a").await.unwrap_err().to_string();
         assert!(error.contains("within 0.2 s"), "{error}");
         assert!(began.elapsed() < Duration::from_secs(20), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_flood_of_output_leaves_only_its_end_in_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let flood = programs(
+            dir.path(),
+            "read -r line; head -c 40000000 /dev/zero >&2; sleep 0.2; printf '\\nend\\n' >&2; echo 1",
+            60.0,
+        );
+        assert_eq!(flood.ask("a").await.unwrap(), "1");
+        assert!(dir.path().join("log").metadata().unwrap().len() <= MAX_LOG_BYTES);
+        assert_eq!(flood.last_log_line(), "end");
     }
 
     #[tokio::test]

@@ -133,6 +133,9 @@ impl ClientState {
     }
 
     fn describe_failure(&self, subject: Subject, why: &str) -> String {
+        if !self.programs.has_log_folder() {
+            return "the run directory was removed or moved while the run was using it".to_owned();
+        }
         let Wording { name, remedy } = &self.wording;
         format!("{name} {why} ({subject}): {remedy}; groups that were recorded are kept")
     }

@@ -1,7 +1,7 @@
 //! Which training rows each step and each teacher generation gets. It depends only on the configuration and the data.
 
 use quorum_core::RunConfig;
-use quorum_data::Dataset;
+use quorum_data::{Dataset, RowOrder};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,9 +25,7 @@ impl OrderCache {
             return order.clone();
         }
 
-        let rollout = &config.rollout;
-        let per_step = rollout.prompts_per_step as usize;
-        let mut order = quorum_data::prompts_of_step(config.run.seed, step, per_step, train_len, rollout.repeats);
+        let mut order = RowOrder::new(config, train_len).list_step(step);
         order.extend(list_refill_prompts(config, train_len, step));
         let order: Arc<[usize]> = order.into();
 
@@ -51,13 +49,11 @@ pub(crate) fn count_refill_prompts(config: &RunConfig, train_len: usize) -> usiz
 
 /// Training-data indices of the refill prompts of `step`.
 fn list_refill_prompts(config: &RunConfig, train_len: usize, step: u64) -> Vec<usize> {
-    let rollout = &config.rollout;
     let count = count_refill_prompts(config, train_len);
     if count == 0 {
         return Vec::new();
     }
-    let per_step = rollout.prompts_per_step as usize;
-    quorum_data::prompts_after_step(config.run.seed, step, per_step, train_len, rollout.repeats, count)
+    RowOrder::new(config, train_len).list_after_step(step, count)
 }
 
 /// The questions of each teacher generation, by its version. With a schema, they are the cells of its prompts.
@@ -80,7 +76,7 @@ fn list_distinct_prompts(config: &RunConfig, train_len: usize, steps: Range<u64>
     // Any run of steps as long as two epochs has every row, so the steps after it add none.
     let two_epochs = (2 * train_len).div_ceil(per_step.max(1)) as u64;
     let first_steps = steps.start..steps.end.min(steps.start + two_epochs);
-    let mut rows = quorum_data::prompts_of_steps(config.run.seed, first_steps, per_step, train_len, rollout.repeats);
+    let mut rows = RowOrder::new(config, train_len).list_steps(first_steps);
 
     // Only the last steps refill from beyond the range.
     let last_steps = steps.end.saturating_sub(REFILL_STEPS).max(steps.start)..steps.end;
@@ -111,7 +107,7 @@ mod tests {
         let mut config = RunConfig::default();
         config.rollout.prompts_per_step = 4;
         let rows = list_distinct_prompts(&config, 50, 3..1 << 40);
-        let mut walked = quorum_data::prompts_of_steps(config.run.seed, 3..100, 4, 50, config.rollout.repeats);
+        let mut walked = RowOrder { per_step: 4, ..RowOrder::new(&config, 50) }.list_steps(3..100);
         let mut seen = HashSet::new();
         walked.retain(|row| seen.insert(*row));
         assert_eq!(rows, walked);

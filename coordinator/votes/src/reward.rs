@@ -3,7 +3,7 @@
 
 use quorum_core::advantage::{AdvantageRule, advantages};
 use quorum_core::config::{ObjectiveKind, RolloutSection, RunConfig};
-use quorum_core::reward::{Pool, bounded, rewards};
+use quorum_core::reward::{Pool, RewardSource, bounded, rewards};
 use quorum_core::seed::Stream;
 use quorum_core::task::TaskKind;
 use quorum_core::types::Completion;
@@ -21,6 +21,8 @@ pub struct Due<'a> {
     pub taught: Option<&'a VoteRecord>,
     /// The reference answer, if the row has one.
     pub label: Option<&'a str>,
+    /// The row's `data_source`.
+    pub source: Option<&'a str>,
 }
 
 /// Returns one reward for each response. If the run has a teacher, and the teacher has no majority for this question,
@@ -61,7 +63,14 @@ fn compute_rewards(config: &RunConfig, group: &Due<'_>, votes: &VoteRecord) -> V
     let mut coin = Stream::named("random reward", &[config.run.seed, group.step, group.row]);
     let uniform = &mut |i| coin.uniform(u64::from(i)) as f32;
     let pool = Pool { record: group.vote, votes, rule: &config.vote, label: group.label, responses: group.responses };
-    subtract_length_penalties(config, group, rewards(config.rollout.reward, &pool, uniform))
+    let mut rewards = rewards(config.rollout.reward, &pool, uniform);
+    if config.rollout.reward == RewardSource::GroundTruth {
+        let source = group.source.unwrap_or_default();
+        for (reward, response) in rewards.iter_mut().zip(group.responses) {
+            *reward = config.rollout.label_reward.score(source, &response.text, *reward > 0.0);
+        }
+    }
+    subtract_length_penalties(config, group, rewards)
 }
 
 pub(crate) fn subtract_length_penalties(config: &RunConfig, group: &Due<'_>, mut shaped: Vec<f32>) -> Vec<f32> {
@@ -151,8 +160,15 @@ mod tests {
         let responses = blanks(&config, TaskKind::Train, answers.len() as u32);
         let vote = votes(answers);
         let teacher = teacher.map(votes);
-        let group =
-            Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: teacher.as_ref(), label: Some("5") };
+        let group = Due {
+            source: None,
+            step: 3,
+            row: 7,
+            responses: &responses,
+            vote: &vote,
+            taught: teacher.as_ref(),
+            label: Some("5"),
+        };
         let rewards = group_rewards(&config, &group);
         let used = use_of(&config, &vote, &rewards);
         (rewards, used)
@@ -203,7 +219,8 @@ mod tests {
         let response = |sample, tokens: usize| Completion { tokens: vec![1; tokens], ..Completion::blank(sample) };
         let responses = [response(0, 10), response(1, 90), response(2, 100)];
         let vote = vote(&["4", "4", "5"].map(|a| Some(a.to_owned())), &config.vote);
-        let group = Due { step: 3, row: 7, responses: &responses, vote: &vote, taught: None, label: None };
+        let group =
+            Due { source: None, step: 3, row: 7, responses: &responses, vote: &vote, taught: None, label: None };
         assert_eq!(group_rewards(&config, &group), [1.0, 0.5, -1.0]);
     }
 

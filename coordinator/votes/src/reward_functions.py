@@ -33,8 +33,10 @@ TRUTH_NAMES = ("ground_truth", "ground_truths", "solution", "solutions", "answer
 VERL_NAMES = ("data_source", "ground_truth", "extra_info")
 # The names of a first parameter that takes a response's text, or with an `s` all texts of the group.
 TEXT_NAMES = ("response", "predict", "predict_str", "prediction", "completion", "text", "output")
+# What only TRL passes.
+TRL_NAMES = ("prompts", "completions", "completion_ids", "trainer_state", "log_metric", "log_extra")
 # Each part becomes a curve.
-MOST_PARTS = 32
+MOST_PARTS = 256
 
 
 class RewardError(Exception):
@@ -93,12 +95,14 @@ class Function:
         names = list(self.parameters)
         if not names and self.takes_any_keyword:
             return "verl" if "solution_str" in read_source(unwrap(self.function)) else "trl"
-        if "completions" in names or "prompts" in names:
+        if any(name in TRL_NAMES for name in names):
             return "trl"
         if "solution_strs" in names:
             return "verl batch"
         if "solution_str" in names or names[:1] == ["data_source"]:
             return "verl"
+        if self.takes_any_keyword and re.search(r"""[\[(]["']completion(s|_ids)["']""", read_source(unwrap(self.function))):
+            return "trl"
         if not names:
             raise RewardError(f"{self.title} takes no arguments; give it a signature of EasyR1, verl or TRL")
 
@@ -320,12 +324,14 @@ def to_number(value: Any) -> float | None:
 
 def score_group(functions: list[Function], group: Group) -> Json:
     """The weighted sum of the functions. With several of them, each is a part too, and prefixes its own parts."""
-    totals = [0.0] * len(group.texts)
+    totals: list[float | None] = [None] * len(group.texts)
     parts: dict[str, list[float]] = {}
     names = [function.name for function in functions]
     for function in functions:
         rewards, own_parts = function.score(group)
-        totals = [total + function.weight * (reward or 0.0) for total, reward in zip(totals, rewards)]
+        for index, reward in enumerate(rewards):
+            if reward is not None:
+                totals[index] = (totals[index] or 0.0) + function.weight * reward
         if len(functions) == 1:
             parts = own_parts
             continue
@@ -335,7 +341,16 @@ def score_group(functions: list[Function], group: Group) -> Json:
 
     means = {name[:80]: to_number(sum(values) / len(values)) for name, values in parts.items() if values}
     finite = [(name, mean) for name, mean in means.items() if mean is not None]
-    return {"rewards": totals, "parts": dict(finite[:MOST_PARTS])}
+    if len(finite) > MOST_PARTS:
+        raise RewardError(f"returned {len(finite)} named parts, and the limit is {MOST_PARTS}")
+    return {"rewards": fill_unscored(totals), "parts": dict(finite)}
+
+
+def fill_unscored(totals: list[float | None]) -> list[float]:
+    """A response that no function has scored gets the mean of the others, so its advantage is 0, as in TRL."""
+    scored = [total for total in totals if total is not None]
+    mean = sum(scored) / len(scored) if scored else 0.0
+    return [mean if total is None else total for total in totals]
 
 
 def load_functions(settings: Json) -> list[Function]:

@@ -7,8 +7,8 @@
 //!
 //! As in TRL, completions are lists of messages if the column `prompt` has a conversation. Without that column, they
 //! are messages if your file reads their `["content"]`, and otherwise strings. A class, as ms-swift has them, is
-//! instantiated without arguments. In TRL's signature, a reward of `None` counts as 0. `rollout.reward_kwargs` holds
-//! further arguments, as a JSON object.
+//! instantiated without arguments. In TRL's signature, a reward of `None` adds nothing, and a response that no function
+//! scores gets the mean of the others. `rollout.reward_kwargs` holds further arguments, as a JSON object.
 
 use crate::inputs::RunInputs;
 use crate::program::start_guard;
@@ -19,7 +19,10 @@ use quorum_core::Group;
 use quorum_core::answer::Label;
 use quorum_core::config::{GroundTruth, RunConfig};
 use quorum_core::reward::RewardFunction;
+use quorum_data::dataset::SourceRow;
+use quorum_data::{Dataset, Record};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -30,6 +33,7 @@ const PROGRAM: &str = include_str!("reward_functions.py");
 const KEEPER: &str = include_str!("reward_code.py");
 /// Where the functions' output and tracebacks go, in RUN_DIR/logs.
 const LOG: &str = "reward.log";
+const WITHOUT_VALIDATION: &str = "or measure accuracy alone, with eval.rewards = false";
 /// The columns in which functions look for the ground truth, beside `data.answer_column`.
 const LABEL_COLUMNS: &str = "answer answers solution solutions ground_truth label labels target gt gt_answer \
                              gt_answers gold_answer correct_answer final_answer multiple_choice_answer answer_key \
@@ -56,7 +60,10 @@ pub(super) fn connect(config: &RunConfig, code: &RewardCode, logs: &Path) -> Pro
     let remedy = format!("logs/{LOG} has its output; fix it and resume");
     let wording = Wording { name: "the reward function".to_owned(), remedy };
     let launch = Box::new(move || Ok(make_command(&settings)));
-    let client = ProgramClient::from_launch(launch, wording, config.rollout.reward_seconds, logs, LOG);
+    // A function may wait for each response in turn, as TRL's `accuracy_reward` does. One more share is for its start.
+    let responses = config.rollout.group_size.max(config.eval.samples);
+    let seconds = config.rollout.reward_seconds * f64::from(responses + 1);
+    let client = ProgramClient::from_launch(launch, wording, seconds, logs, LOG);
     client.start_early();
     client
 }
@@ -66,12 +73,17 @@ pub(super) fn connect(config: &RunConfig, code: &RewardCode, logs: &Path) -> Pro
 /// # Errors
 /// What is wrong, and the fix.
 pub fn check(inputs: &RunInputs) -> Result<(), String> {
-    let config = &inputs.config;
-    let records = inputs.train().records();
+    check_rows(&ScoredRows::for_training(inputs))?;
+    ScoredRows::for_validation(inputs).map_or(Ok(()), |rows| check_rows(&rows))
+}
+
+fn check_rows(rows: &ScoredRows) -> Result<(), String> {
+    let config = rows.config;
+    let records = rows.data.records();
     let Some(first) = records.first().filter(|_| !RewardFunction::list(config).is_empty()) else { return Ok(()) };
     let mut settings = make_settings(config);
     // The names are enough, and a whole row could exceed the size of a variable.
-    let columns = read_columns(inputs, first.row);
+    let columns = rows.read_columns(first.row);
     let names = columns.as_object().into_iter().flatten().map(|(name, _)| (name.clone(), Value::Null));
     settings["check"] = Value::Object(names.collect());
 
@@ -83,53 +95,115 @@ pub fn check(inputs: &RunInputs) -> Result<(), String> {
     let needs_truth = ask(&mut command, timeout).map_err(|why| match why {
         _ if why.contains("(os error 2)") => "--reward needs Python, and python3 is not on PATH".to_owned(),
         _ if why.contains("did not finish") => format!("importing the reward function: {why} (rollout.reward_seconds)"),
+        _ if rows.is_test => format!("on data.test, the reward function {why}; {WITHOUT_VALIDATION}"),
         _ => format!("the reward function {why}"),
     })?;
-    if needs_truth.trim() != "true" || !config.gives_function(GroundTruth::Label) {
+    if needs_truth.trim() != "true" || rows.truth != GroundTruth::Label {
         return Ok(());
     }
-    match records.iter().find(|record| find_label(inputs, record.row, &read_columns(inputs, record.row)).is_null()) {
+    match records.iter().find(|record| rows.find_label(record.row, &rows.read_columns(record.row)).is_null()) {
         None => Ok(()),
+        Some(record) if rows.is_test => Err(format!(
+            "data.test {}, and the reward function takes a ground truth; name the labels with data.answer_column",
+            rows.data.describe_row(record.row, "no label")
+        )),
         Some(record) => Err(format!(
             "data.train {}, and the reward function takes a ground truth. To give it the group's majority, which needs \
              no labels, add --set rollout.ground_truth=majority; to give it none, --set rollout.ground_truth=none; or \
              name the labels with data.train_labels or data.answer_column, which may be a path such as \
              conversations[1].value",
-            inputs.train().describe_row(record.row, "no label")
+            rows.data.describe_row(record.row, "no label")
         )),
     }
 }
 
-/// Adds the row's columns and the ground truth to a group's request.
-/// Returns false if the group is dropped, because it has no majority to serve as the ground truth.
-pub(super) fn complete_request(request: &mut Value, inputs: &RunInputs, group: &Group) -> bool {
-    let config = &inputs.config;
-    let mut columns = read_columns(inputs, group.prompt);
-    let truth = match (config.rollout.ground_truth, group.vote.winner()) {
-        (GroundTruth::Label, _) => find_label(inputs, group.prompt, &columns),
-        (GroundTruth::Majority, Some(winner)) => {
-            write_like(&find_label(inputs, group.prompt, &columns), &winner.example)
-        }
-        (GroundTruth::Majority, None) => return false,
-        (GroundTruth::None, _) => Value::Null,
-    };
+/// The rows whose responses the functions score.
+pub(super) struct ScoredRows<'a> {
+    config: &'a RunConfig,
+    data: &'a Dataset,
+    source_rows: &'a HashMap<u64, SourceRow>,
+    truth: GroundTruth,
+    is_test: bool,
+}
 
-    // A function may read its ground truth from a column, and must not find another one there.
-    let own_column = inputs.source_rows.get(&group.prompt).and_then(|row| row.answer_column.as_deref());
-    if !config.gives_function(GroundTruth::Label) || has_separate_labels(config) {
-        let majority = group.vote.winner().filter(|_| config.gives_function(GroundTruth::Majority));
-        let in_place = |place| LABEL_COLUMNS.split_whitespace().map(move |name| format!("{place}/{name}"));
-        for pointer in LABEL_PLACES.into_iter().flat_map(in_place).chain(own_column.map(to_pointer)) {
-            if let Some(cell) = columns.pointer_mut(&pointer) {
-                *cell = majority.map_or_else(|| truth.clone(), |winner| write_like(cell, &winner.example));
+impl<'a> ScoredRows<'a> {
+    pub fn for_training(inputs: &'a RunInputs) -> Self {
+        let config = &inputs.config;
+        let truth = config.rollout.ground_truth;
+        Self { config, data: inputs.train(), source_rows: &inputs.source_rows, truth, is_test: false }
+    }
+
+    /// `None` if the functions do not score held-out rows. These have labels, also if the run learns without any.
+    pub fn for_validation(inputs: &'a RunInputs) -> Option<Self> {
+        let config = &inputs.config;
+        let data = inputs.test().filter(|_| config.validates_by_function() && inputs.sample_only.is_none())?;
+        let truth = if config.gives_function(GroundTruth::None) { GroundTruth::None } else { GroundTruth::Label };
+        Some(Self { config, data, source_rows: &inputs.test_source_rows, truth, is_test: true })
+    }
+
+    pub fn find_record(&self, row: u64) -> Option<&'a Record> {
+        self.data.by_row(row)
+    }
+
+    /// Adds the row's columns and the ground truth to a group's request.
+    /// Returns false if the group is dropped, because it has no majority to serve as the ground truth.
+    pub fn complete_request(&self, request: &mut Value, group: &Group) -> bool {
+        let mut columns = self.read_columns(group.prompt);
+        let majority = group.vote.winner().filter(|_| self.truth == GroundTruth::Majority);
+        let truth = match (self.truth, majority) {
+            (GroundTruth::Label, _) => self.find_label(group.prompt, &columns),
+            (GroundTruth::Majority, Some(winner)) => {
+                write_like(&self.find_label(group.prompt, &columns), &winner.example)
+            }
+            (GroundTruth::Majority, None) => return false,
+            (GroundTruth::None, _) => Value::Null,
+        };
+
+        // A function may read its ground truth from a column, and must not find another one there.
+        if self.truth != GroundTruth::Label || self.has_separate_labels() {
+            let own_column = self.find_label_column(group.prompt).map(to_pointer);
+            let in_place = |place| LABEL_COLUMNS.split_whitespace().map(move |name| format!("{place}/{name}"));
+            for pointer in LABEL_PLACES.into_iter().flat_map(in_place).chain(own_column) {
+                if let Some(cell) = columns.pointer_mut(&pointer) {
+                    *cell = majority.map_or_else(|| truth.clone(), |winner| write_like(cell, &winner.example));
+                }
             }
         }
+        request["columns"] = columns;
+        request["ground_truth"] = truth;
+        request["system"] = json!(self.find_record(group.prompt).and_then(|record| record.system.as_deref()));
+        request["token_ids"] = json!(Vec::from_iter(group.completions.iter().map(|response| &response.tokens)));
+        true
     }
-    request["columns"] = columns;
-    request["ground_truth"] = truth;
-    request["system"] = json!(inputs.prompt_record(group.prompt).and_then(|record| record.system.as_deref()));
-    request["token_ids"] = json!(Vec::from_iter(group.completions.iter().map(|response| &response.tokens)));
-    true
+
+    fn has_separate_labels(&self) -> bool {
+        let data = &self.config.data;
+        let has_file = !data.train_labels.is_empty() && data.train_labels != data.train;
+        !self.is_test && self.truth == GroundTruth::Label && has_file
+    }
+
+    fn read_columns(&self, row: u64) -> Value {
+        let columns = self.source_rows.get(&row).and_then(|row| serde_json::from_str(&row.columns).ok());
+        columns.unwrap_or_else(|| json!({}))
+    }
+
+    fn find_label_column(&self, row: u64) -> Option<&'a str> {
+        self.source_rows.get(&row)?.answer_column.as_deref()
+    }
+
+    /// The label as the data has it, markup included, since a function was written for that. Null if there is none.
+    fn find_label(&self, row: u64, columns: &Value) -> Value {
+        let column = self.find_label_column(row);
+        let cell = column.and_then(|name| columns.get(name).or_else(|| columns.pointer(&to_pointer(name))));
+        if let Some(cell) = cell.filter(|cell| !cell.is_null() && !self.has_separate_labels()) {
+            return cell.clone();
+        }
+        let answers = self.find_record(row).and_then(|record| record.answer.as_deref()).map(Label::answers);
+        match answers.as_deref() {
+            Some([one]) => json!(one),
+            several => json!(several),
+        }
+    }
 }
 
 /// The majority's `answer` in the form of the `label` that it replaces, since a function was written for that form.
@@ -147,30 +221,6 @@ fn write_like(label: &Value, answer: &str) -> Value {
             Value::Object(fields.iter().map(|(key, inner)| (key.clone(), write_like(inner, answer))).collect())
         }
         _ => answer.into(),
-    }
-}
-
-fn has_separate_labels(config: &RunConfig) -> bool {
-    let data = &config.data;
-    config.gives_function(GroundTruth::Label) && !data.train_labels.is_empty() && data.train_labels != data.train
-}
-
-fn read_columns(inputs: &RunInputs, row: u64) -> Value {
-    let columns = inputs.source_rows.get(&row).and_then(|row| serde_json::from_str(&row.columns).ok());
-    columns.unwrap_or_else(|| json!({}))
-}
-
-/// The label as the data has it, markup included, since a function was written for that. Null if there is none.
-fn find_label(inputs: &RunInputs, row: u64, columns: &Value) -> Value {
-    let column = inputs.source_rows.get(&row).and_then(|row| row.answer_column.as_deref());
-    let cell = column.and_then(|name| columns.get(name).or_else(|| columns.pointer(&to_pointer(name))));
-    if let Some(cell) = cell.filter(|cell| !cell.is_null() && !has_separate_labels(&inputs.config)) {
-        return cell.clone();
-    }
-    let answers = inputs.training_record(row).and_then(|record| record.answer.as_deref()).map(Label::answers);
-    match answers.as_deref() {
-        Some([one]) => json!(one),
-        several => json!(several),
     }
 }
 

@@ -12,12 +12,12 @@
 //! failure, a list of the wrong length or a non-finite reward ends the run. Fix the program and resume. Standard error
 //! goes to `logs/reward-command.log` or `logs/extract-command.log`.
 
-use crate::evaluate::average;
+use crate::evaluate::{FunctionScores, average};
 use crate::inputs::RunInputs;
 use crate::program_client::{ProgramClient, SHOWN, Subject};
 use crate::reward::length_penalty;
 use crate::reward_code::RewardCode;
-use crate::reward_functions;
+use crate::reward_functions::{self, ScoredRows};
 use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
@@ -78,7 +78,7 @@ impl RewardProgram {
     /// # Errors
     /// The program gave no valid rewards. This is fatal to the run, and the message gives the fix.
     pub async fn rewards(&self, group: &Group, question: &str) -> Result<Vec<f32>, String> {
-        let reply = self.ask(group, request_json(group, question)).await?;
+        let reply = self.ask(TaskKind::Train, group, request_json(group, question)).await?;
         Ok(bounded(&group.vote, reply.rewards))
     }
 
@@ -91,23 +91,45 @@ impl RewardProgram {
         let question = inputs.prompt_record(group.prompt).map_or("", |record| &record.question);
         let mut request = request_json(group, question);
         if config.rollout.reward == RewardSource::Command {
-            let given = self.ask(group, request).await?.rewards;
+            let given = self.ask(TaskKind::Train, group, request).await?.rewards;
             group.rewards = bounded(&group.vote, given.clone());
             let lowered = given.iter().zip(&group.rewards).filter(|(given, kept)| given > kept).count();
             return Ok(RewardDetails { lowered: lowered as u32, ..RewardDetails::default() });
         }
 
-        if !reward_functions::complete_request(&mut request, inputs, group) {
+        if !ScoredRows::for_training(inputs).complete_request(&mut request, group) {
             return Ok(RewardDetails::default());
         }
-        let reply = self.ask(group, request).await?;
+        let reply = self.ask(TaskKind::Train, group, request).await?;
         let penalties = group.completions.iter().map(|response| length_penalty(&config.rollout, response.tokens.len()));
         group.rewards = reply.rewards.iter().zip(penalties).map(|(reward, penalty)| reward - penalty).collect();
         Ok(RewardDetails { parts: reply.parts, lowered: 0 })
     }
 
-    async fn ask(&self, group: &Group, request: Value) -> Result<GroupRewards, String> {
-        let task = Task { purpose: TaskKind::Train, step: group.step, slot: group.slot };
+    /// Whether the program scores the responses of this kind of evaluation.
+    pub fn validates(inputs: &RunInputs, kind: TaskKind) -> bool {
+        matches!(kind, TaskKind::EvalGreedy | TaskKind::EvalSampled) && ScoredRows::for_validation(inputs).is_some()
+    }
+
+    /// The functions' scores for a validated group of an evaluation, without any length penalty.
+    ///
+    /// # Errors
+    /// As for [`Self::rewards`].
+    pub async fn score(
+        &self,
+        inputs: &RunInputs,
+        kind: TaskKind,
+        group: &Group,
+    ) -> Result<Option<FunctionScores>, String> {
+        let Some(rows) = ScoredRows::for_validation(inputs) else { return Ok(None) };
+        let mut request = request_json(group, rows.find_record(group.prompt).map_or("", |record| &record.question));
+        rows.complete_request(&mut request, group);
+        let samples = self.ask(kind, group, request).await?.rewards;
+        Ok(Some(FunctionScores { samples, decides: inputs.config.is_judged_by_function() }))
+    }
+
+    async fn ask(&self, purpose: TaskKind, group: &Group, request: Value) -> Result<GroupRewards, String> {
+        let task = Task { purpose, step: group.step, slot: group.slot };
         let subject = Subject { task, row: group.prompt };
         let parse = |reply: &str| parse_reply(reply, group.completions.len());
         let rewards = self.client.ask(subject, request.to_string(), parse).await;

@@ -72,7 +72,7 @@ fn compute_rewards(config: &RunConfig, responses: &[Completion], teacher_vote: &
     }
     group_rewards(
         config,
-        &Due { step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") },
+        &Due { source: None, step: 3, row: 7, responses, vote: &vote, taught: Some(teacher_vote), label: Some("3") },
     )
 }
 

@@ -38,6 +38,9 @@ pub struct TeacherAnswer {
     /// For a field's text: the label as the start model spells it, which is what that model is taught.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_spelling: Option<String>,
+    /// Set by the pool stage if the voters give different answers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_disputed: bool,
 }
 
 /// A row's label, given the known labels.
@@ -114,6 +117,7 @@ impl TeacherAnswer {
             known: None,
             item_shares: None,
             own_spelling: None,
+            is_disputed: false,
         }
     }
 

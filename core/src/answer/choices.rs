@@ -1,6 +1,6 @@
 //! The possible answers to one question, as a table that maps each spelling to the name of its choice.
 
-use super::options::{LETTERS, letter};
+use super::options::{LETTERS, letter, normalise, split_small_letter};
 use super::pattern::{group, pattern};
 use super::prose::{option, tidy};
 use super::{Answer, Grader, MAX_BYTES};
@@ -123,9 +123,16 @@ impl Choices {
         }
         self.only(|s| s.visible == text)
             .or_else(|| self.only(|s| text.len() > 1 && s.visible.eq_ignore_ascii_case(&text)))
+            .or_else(|| self.find_by_small_letter(&text))
             .or_else(|| marked.map(|(letter, _)| letter.to_owned()))
             .or_else(by_value)
             .or_else(|| self.run_of_letters(&text))
+    }
+
+    /// Reads `b) dog`. A small letter may also number the parts of an answer, so its option's text must follow.
+    fn find_by_small_letter(&self, text: &str) -> Option<String> {
+        let (letter, content) = split_small_letter(text).filter(|_| self.lettered)?;
+        self.only(|spelling| spelling.name == letter && normalise(&spelling.visible) == normalise(content))
     }
 
     fn has_letter(&self, letter: &str) -> bool {

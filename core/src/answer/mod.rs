@@ -74,7 +74,7 @@ mod lex;
 pub mod options;
 mod orders;
 mod parse;
-mod pattern;
+pub(crate) mod pattern;
 mod prose;
 mod shape;
 mod text;
@@ -84,7 +84,7 @@ mod wide;
 mod work;
 
 pub use choices::Choices;
-pub use extract::{ExtractRule, closes_thought, extract, opened_thought};
+pub use extract::{ExtractRule, asks_for_format, closes_thought, extract, opened_thought};
 pub use grade::{GradeError, grade, grade_by, grade_response, grade_response_by, grader_of_line};
 pub use grader::{Answer, Grader};
 pub use label::Label;

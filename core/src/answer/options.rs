@@ -70,6 +70,7 @@ fn parse_list(text: &str, style: &MarkerStyle) -> Option<Vec<String>> {
     if let [only_line] = items[..] {
         items = split_line(only_line, style);
     }
+    drop_instruction(&mut items);
     let mut options = Vec::new();
     for item in items {
         let option = item.trim().trim_end_matches([',', ';', '；']);
@@ -79,6 +80,25 @@ fn parse_list(text: &str, style: &MarkerStyle) -> Option<Vec<String>> {
         options.push(option.to_owned());
     }
     (options.len() > 1).then_some(options)
+}
+
+/// Cuts off an instruction that was appended to the question after a space, and so runs on from the last option.
+fn drop_instruction(items: &mut [&str]) {
+    let Some((last, others)) = items.split_last_mut() else { return };
+    let opening = pattern!(
+        r"(?:\.?[ \t]|。 ?)(?:(?:Answer|Please|Choose|Select|Give|Respond|Reply|Output|Think|Explain|Put|Provide|Return|Reason|Solve|Write|State|Show|First|Let[’']?s|Let us|Your?|The final|Only|Just|Use|End)(?::|\W+\w)|请)"
+    );
+    let subject = pattern!(
+        r"(?i)\b(?:answer|step by step|letter|option|choice|reasoning|think)|\\boxed|####|</?\w+>|答案|选项|推理|回答|字母"
+    );
+    let find_instruction = |item: &str| {
+        let starts = opening.find_iter(item).map(|found| found.start());
+        starts.filter(|&at| !item[..at].trim().is_empty()).find(|&at| subject.is_match(&item[at..]))
+    };
+    // If other options read like instructions too, this one is an option.
+    if let Some(start) = find_instruction(last).filter(|_| others.iter().all(|item| find_instruction(item).is_none())) {
+        *last = &last[..start];
+    }
 }
 
 /// A list begins at the start of a line, or after a sentence, a colon or a tag such as `<image>`.
@@ -158,23 +178,16 @@ fn locate_list(text: &str, start: usize, options: &[String], style: &MarkerStyle
     }
 
     let (last, others) = options.split_last()?;
-    let last_place = places.last_mut()?;
-    if !text[start..last_place.start].contains('\n') {
-        last_place.end = last_place.start + find_end_of_option(last, others)?;
-    }
-    Some(places)
+    let is_one_line = !text[start..places.last()?.start].contains('\n');
+    (!is_one_line || !may_run_on(last, others)).then_some(places)
 }
 
-/// In a list on one line, the `last` option runs on into any instruction after it. `None` if its end is in doubt.
-fn find_end_of_option(last: &str, others: &[String]) -> Option<usize> {
+/// In a list on one line, a `last` option that is much longer than the others may include whatever follows the list.
+fn may_run_on(last: &str, others: &[String]) -> bool {
     const SLACK_CHARS: usize = 12;
 
-    let instruction =
-        pattern!(r"(?:\.? |。 ?)(?:(?:Answer|Please|Choose|Select|Give|Respond|Reply|Output|Think|Explain|Put)\b|请)");
-    let is_usual = others.iter().any(|option| instruction.is_match(option));
-    let end = instruction.find(last).filter(|_| !is_usual).map_or(last.len(), |found| found.start());
-    let longest = others.iter().map(|option| option.chars().count()).max()?;
-    (last[..end].chars().count() <= 2 * longest + SLACK_CHARS).then_some(end)
+    let longest = others.iter().map(|option| option.chars().count()).max().unwrap_or_default();
+    last.chars().count() > 2 * longest + SLACK_CHARS
 }
 
 /// Options on lines of their own, anywhere in the text; empty unless there are two or more, lettered from A on.
@@ -188,9 +201,10 @@ pub(super) fn on_lines(question: &str) -> Vec<String> {
         if !letter.starts_with(expected_letter) {
             return Vec::new();
         }
-        options.push(text.trim().to_owned());
+        options.push(text);
     }
-    if options.len() > 1 { options } else { Vec::new() }
+    drop_instruction(&mut options);
+    if options.len() > 1 { options.iter().map(|option| option.trim().to_owned()).collect() } else { Vec::new() }
 }
 
 /// The options that a label may mean.
@@ -229,7 +243,8 @@ fn find_by_letter(label: &str, options: &[String]) -> Option<usize> {
         if bare_label.eq_ignore_ascii_case(&letter(index)) {
             return Some(index);
         }
-        if after_letter(label, index).is_some_and(|text| normalise(text) == normalise(option)) {
+        let small = split_small_letter(label).filter(|(own, _)| *own == letter(index)).map(|(_, text)| text);
+        if after_letter(label, index).or(small).is_some_and(|text| normalise(text) == normalise(option)) {
             return Some(index);
         }
     }
@@ -241,6 +256,12 @@ fn matches_loosely(option: &str, label: &str) -> bool {
     normalise(option) == normalise(label) || number(option).is_some_and(|value| number(label) == Some(value))
 }
 
-fn normalise(text: &str) -> String {
+/// The capital of the small letter that marks a text, as in `b) dog` or `(b) dog`, and the text after it.
+pub(super) fn split_small_letter(text: &str) -> Option<(String, &str)> {
+    let (_, [letter, rest]) = pattern!(r"(?s)^(?i:option )?[(\[]?([a-z])[.):\]] *(.+)$").captures(text)?.extract();
+    Some((letter.to_uppercase(), rest))
+}
+
+pub(super) fn normalise(text: &str) -> String {
     text.trim_end_matches('.').to_lowercase()
 }

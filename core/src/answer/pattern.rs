@@ -10,10 +10,10 @@ macro_rules! pattern {
         &*PATTERN
     }};
 }
-pub(super) use pattern;
+pub(crate) use pattern;
 
 /// Compiles a pattern with ASCII-only `\d` and `\b`, so that a Latin word ends where Chinese text begins.
-pub(super) fn compile(source: impl AsRef<str>) -> Regex {
+pub(crate) fn compile(source: impl AsRef<str>) -> Regex {
     // Replace escaped backslashes first, so that `\\degree` is not taken to contain `\d`.
     let source = source.as_ref().replace(r"\\", r"\x5c").replace(r"\d", "[0-9]").replace(r"\b", r"(?-u:\b)");
     Regex::new(&source).expect("patterns are constants")

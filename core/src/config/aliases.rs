@@ -26,15 +26,16 @@ pub enum Conversion {
     ZeroIfUnset,
     /// Their words and ours. Any other word is refused.
     Words(&'static [(&'static str, &'static str)]),
-    /// It takes several keys to find the value; see `foreign/combined.rs`.
+    /// It takes several keys to find the value; see the module `foreign`.
     Combined,
-    /// The framework's files are not translated, so the name only gets a hint.
+    /// The name is not translated, and only gets a hint.
     HintOnly,
 }
 
 pub(super) const EASY_R1: &str = "EasyR1";
 pub(super) const VERL: &str = "verl";
 pub(super) const BOTH: &str = "verl, EasyR1";
+pub(super) const TRL: &str = "TRL";
 pub(super) const MM_UPT: &str = "MM-UPT";
 
 const fn map(name: &'static str, system: &'static str, key: &'static str, conversion: Conversion) -> Alias {
@@ -55,8 +56,19 @@ const SCHEDULES: Conversion = Words(&[("constant", "constant"), ("cosine", "cosi
 const MEANS: Conversion = Words(&[("token", "token"), ("seq", "sequence")]);
 const AGGREGATIONS: Conversion =
     Words(&[("token-mean", "token"), ("seq-mean-token-mean", "sequence"), ("seq-mean-token-sum-norm", "constant")]);
+const TRL_SCHEDULES: Conversion = Words(&[
+    ("constant", "constant"),
+    ("constant_with_warmup", "constant"),
+    ("linear", "linear"),
+    ("cosine", "cosine"),
+]);
+const TRL_LOSSES: Conversion =
+    Words(&[("grpo", "sequence"), ("dapo", "token"), ("bnpo", "token"), ("dr_grpo", "constant")]);
+const TRL_SCALES: Conversion = Words(&[("group", "true"), ("true", "true"), ("none", "false"), ("false", "false")]);
+const THINKING: Conversion = Words(&[("true", "on"), ("false", "off")]);
+const IN_PROMPTS: &str = "TRL counts responses, for each device";
 const PER_UPDATE: &str = "gradient_batches = prompts_per_step / this size";
-const IN_TOKENS: &str = "in tokens: this size times rollout.max_new_tokens";
+const IN_TOKENS: &str = "in tokens: this size times the longest prompt and response";
 const ESTIMATORS: &str = "grpo is \"mean\"; rloo is \"leave_one_out\" with scale_advantages = false";
 const LOSSES: &str = "gspo is \"sequence\"; cispo is objective.clip = \"weight\"";
 const KL: &str = "low_var_kl is \"k3_clamped\"";
@@ -80,13 +92,10 @@ pub const ALIASES: &[Alias] = &[
     map("data.rollout_batch_size", EASY_R1, "rollout.prompts_per_step", Same),
     map("data.train_batch_size", VERL, "rollout.prompts_per_step", Same),
     map("data.val_max_samples", VERL, "eval.questions", ZeroIfUnset).note("the first questions, not a random sample"),
+    map("data.system_prompt", EASY_R1, "template.system", Same),
+    map("data.shuffle", BOTH, "data.shuffle", Same),
     map("data.seed", BOTH, "run.seed", Same),
-    map(
-        "data.apply_chat_template_kwargs.enable_thinking",
-        VERL,
-        "template.thinking",
-        Words(&[("true", "on"), ("false", "off")]),
-    ),
+    map("data.apply_chat_template_kwargs.enable_thinking", VERL, "template.thinking", THINKING),
     map("algorithm.adv_estimator", BOTH, "objective.baseline", Combined).note(ESTIMATORS),
     map("algorithm.norm_adv_by_std_in_grpo", VERL, "objective.scale_advantages", Combined),
     map("algorithm.kl_coef", EASY_R1, "objective.beta", Combined),
@@ -99,6 +108,11 @@ pub const ALIASES: &[Alias] = &[
     map("worker.actor.micro_batch_size_per_device_for_update", EASY_R1, "train.micro_batch_tokens", Combined)
         .note(IN_TOKENS),
     map("worker.actor.max_grad_norm", EASY_R1, "optim.grad_clip", Same),
+    map("worker.actor.use_kl_loss", EASY_R1, "objective.beta", Combined),
+    map("worker.actor.kl_loss_coef", EASY_R1, "objective.beta", Combined),
+    map("worker.actor.kl_loss_type", EASY_R1, "objective.kl_estimator", Combined).note(KL),
+    map("worker.actor.entropy_coeff", EASY_R1, "objective.entropy_bonus", Same),
+    map("worker.actor.clip_ratio", EASY_R1, "objective.epsilon_low", Combined).note("and objective.epsilon_high"),
     map("worker.actor.clip_ratio_low", EASY_R1, "objective.epsilon_low", Same),
     map("worker.actor.clip_ratio_high", EASY_R1, "objective.epsilon_high", Same),
     map("worker.actor.clip_ratio_dual", EASY_R1, "objective.dual_clip", Same),
@@ -131,6 +145,8 @@ pub const ALIASES: &[Alias] = &[
     map("worker.reward.reward_function_kwargs", EASY_R1, "rollout.reward_kwargs", Combined),
     map("worker.reward.score_function", EASY_R1, "rollout.reward_functions", Combined).note(FUNCTION),
     map("worker.reward.score_function_kwargs", EASY_R1, "rollout.reward_kwargs", Combined),
+    map("worker.reward.compute_score", EASY_R1, "rollout.label_reward", Combined)
+        .note("math is \"think_and_box\", and r1v is \"think_and_tags\""),
     map("worker.reward.n", MM_UPT, "rollout.group_size", Combined).note("a group votes as a whole"),
     map("actor_rollout_ref.model.path", VERL, "model.path", Combined),
     map("actor_rollout_ref.model.enable_gradient_checkpointing", VERL, "train.checkpointing", Same),
@@ -177,6 +193,13 @@ pub const ALIASES: &[Alias] = &[
     map("actor_rollout_ref.rollout.val_kwargs.n", VERL, "eval.samples", Same),
     map("actor_rollout_ref.rollout.val_kwargs.temperature", VERL, "eval.temperature", Combined)
         .note("greedy accuracy is always reported too"),
+    map("reward.custom_reward_function.path", VERL, "rollout.reward_functions", Combined).note(FUNCTION),
+    map("reward.custom_reward_function.name", VERL, "rollout.reward_functions", Combined).note(FUNCTION),
+    map("reward.custom_reward_function.reward_kwargs", VERL, "rollout.reward_kwargs", Combined),
+    map("reward.reward_kwargs.overlong_buffer_cfg.enable", VERL, "rollout.overlong_buffer", Combined),
+    map("reward.reward_kwargs.overlong_buffer_cfg.len", VERL, "rollout.overlong_buffer", Combined),
+    map("reward.reward_kwargs.overlong_buffer_cfg.penalty_factor", VERL, "rollout.overlong_buffer", Combined)
+        .note("the factor is always 1"),
     map("custom_reward_function.path", VERL, "rollout.reward_functions", Combined).note(FUNCTION),
     map("custom_reward_function.name", VERL, "rollout.reward_functions", Combined).note(FUNCTION),
     map("custom_reward_function.reward_kwargs", VERL, "rollout.reward_kwargs", Combined),
@@ -193,7 +216,7 @@ pub const ALIASES: &[Alias] = &[
     map("trainer.max_steps", EASY_R1, "run.steps", Combined),
     map("trainer.total_training_steps", VERL, "run.steps", Combined),
     map("trainer.val_freq", EASY_R1, "eval.every", ZeroIfUnset),
-    map("trainer.test_freq", VERL, "eval.every", ZeroIfUnset),
+    map("trainer.test_freq", BOTH, "eval.every", ZeroIfUnset),
     map("trainer.save_freq", BOTH, "checkpoint.every", Combined),
     map("trainer.save_limit", EASY_R1, "checkpoint.keep", Combined),
     map("trainer.max_actor_ckpt_to_keep", VERL, "checkpoint.keep", Combined),
@@ -203,44 +226,69 @@ pub const ALIASES: &[Alias] = &[
         .note("--report-to wandb,mlflow; --exec-on-step reaches other trackers"),
     map("trainer.project_name", BOTH, "run.project", Same),
     map("trainer.experiment_name", BOTH, "run.name", Same),
-    hint("num_generations", "TRL", "rollout.group_size"),
-    hint("generation_batch_size", "TRL", "rollout.prompts_per_step")
-        .note("TRL counts responses: divide by the group size"),
-    hint("num_iterations", "TRL", "optim.gradient_batches").note("Quorum trains on each response only once"),
-    hint("max_completion_length", "TRL", "rollout.max_new_tokens"),
-    hint("soft_overlong_punishment", "TRL", "rollout.overlong_buffer")
-        .note("a reward function in TRL, with `cache_length`"),
-    hint("mask_truncated_completions", "TRL", "rollout.truncated").note("truncated = \"mask\""),
-    hint("reward_funcs", "TRL", "rollout.reward_functions").note("--reward FILE.py:FUNCTION, once for each"),
-    hint("reward_weights", "TRL", "rollout.reward_functions").note("--reward FILE.py:FUNCTION=WEIGHT"),
-    hint("epsilon", "TRL", "objective.epsilon_low").note("the lower clip; optim.epsilon is AdamW's"),
-    hint("delta", "TRL", "objective.dual_clip").note("the two-sided clip of negative advantages"),
-    hint("loss_type", "TRL", "objective.loss_mean").note("grpo is \"sequence\", bnpo and dapo are near \"token\""),
-    hint("cispo", "TRL", "objective.clip")
+    map("model_name_or_path", TRL, "model.path", Combined),
+    map("model_revision", TRL, "model.path", Combined),
+    map("dataset_name", TRL, "data.train", Combined),
+    map("dataset_config", TRL, "data.train", Combined),
+    map("dataset_train_split", TRL, "data.train", Combined),
+    map("dataset_test_split", TRL, "data.test", Combined),
+    map("eval_strategy", TRL, "data.test", Combined),
+    map("dataset_prompt_column", TRL, "data.question_column", Same),
+    map("shuffle_dataset", TRL, "data.shuffle", Same),
+    map("system_prompt", TRL, "template.system", Same),
+    map("chat_template_kwargs.enable_thinking", TRL, "template.thinking", THINKING),
+    map("output_dir", TRL, "run.dir", Combined),
+    map("run_name", TRL, "run.name", Same),
+    map("report_to", TRL, "run.report_to", Combined),
+    map("seed", TRL, "run.seed", Same),
+    map("num_train_epochs", TRL, "run.epochs", Combined),
+    map("max_steps", TRL, "run.steps", Combined),
+    map("num_generations", TRL, "rollout.group_size", Same),
+    map("num_generations_eval", TRL, "eval.samples", Same),
+    map("generation_batch_size", TRL, "rollout.prompts_per_step", Combined).note("TRL counts responses"),
+    map("per_device_train_batch_size", TRL, "rollout.prompts_per_step", Combined).note(IN_PROMPTS),
+    map("gradient_accumulation_steps", TRL, "rollout.prompts_per_step", Combined).note(IN_PROMPTS),
+    map("steps_per_generation", TRL, "optim.gradient_batches", Combined),
+    map("max_prompt_length", TRL, "rollout.max_prompt_tokens", ZeroIfUnset),
+    map("max_completion_length", TRL, "rollout.max_new_tokens", Same),
+    map("temperature", TRL, "rollout.temperature", Same),
+    map("top_p", TRL, "rollout.top_p", Same),
+    map("top_k", TRL, "rollout.top_k", ZeroIfUnset),
+    map("mask_truncated_completions", TRL, "rollout.truncated", Words(&[("true", "mask"), ("false", "as_voted")])),
+    map("reward_funcs", TRL, "rollout.reward_functions", Combined).note("--reward FILE.py:FUNCTION, once for each"),
+    map("reward_weights", TRL, "rollout.reward_functions", Combined).note("--reward FILE.py:FUNCTION=WEIGHT"),
+    map("beta", TRL, "objective.beta", Same),
+    map("use_bias_correction_kl", TRL, "objective.kl_estimator", Words(&[("true", "k3_corrected"), ("false", "k3")])),
+    map("epsilon", TRL, "objective.epsilon_low", Combined).note("the lower clip; optim.epsilon is AdamW's"),
+    map("epsilon_high", TRL, "objective.epsilon_high", Combined),
+    map("delta", TRL, "objective.dual_clip", Same),
+    map("loss_type", TRL, "objective.loss_mean", TRL_LOSSES).note("grpo is \"sequence\", and dapo is \"token\""),
+    map("scale_rewards", TRL, "objective.scale_advantages", TRL_SCALES),
+    map("importance_sampling_level", TRL, "objective.ratio", Words(&[("token", "token"), ("sequence", "sequence")])),
+    map("entropy_coef", TRL, "objective.entropy_bonus", Same),
+    map("use_vllm", TRL, "objective.correction", Combined).note("--device auto samples with vLLM"),
+    map("vllm_importance_sampling_correction", TRL, "objective.correction", Combined),
+    map("learning_rate", TRL, "optim.learning_rate", Same),
+    map("lr_scheduler_type", TRL, "optim.schedule", TRL_SCHEDULES),
+    map("warmup_steps", TRL, "optim.warmup_steps", Combined),
+    map("warmup_ratio", TRL, "optim.warmup_ratio", Same),
+    map("weight_decay", TRL, "optim.weight_decay", Same),
+    map("max_grad_norm", TRL, "optim.grad_clip", Same),
+    map("adam_beta1", TRL, "optim.beta1", Same),
+    map("adam_beta2", TRL, "optim.beta2", Same),
+    map("adam_epsilon", TRL, "optim.epsilon", Same),
+    map("save_steps", TRL, "checkpoint.every", Combined),
+    map("save_total_limit", TRL, "checkpoint.keep", Combined),
+    map("eval_steps", TRL, "eval.every", Combined),
+    map("gradient_checkpointing", TRL, "train.checkpointing", Same),
+    map("bf16", TRL, "train.precision", Words(&[("true", "bf16"), ("false", "f32")])),
+    map("use_peft", TRL, "train.lora.rank", Combined),
+    map("lora_r", TRL, "train.lora.rank", Combined),
+    map("lora_alpha", TRL, "train.lora.alpha", Combined),
+    map("lora_target_modules", TRL, "train.lora.targets", Combined),
+    hint("soft_overlong_punishment", TRL, "rollout.overlong_buffer").note("a reward function in TRL"),
+    hint("cispo", TRL, "objective.clip")
         .note("for this loss_type, use \"weight\", with objective.loss_mean = \"token\""),
-    hint("scale_rewards", "TRL", "objective.scale_advantages"),
-    hint("importance_sampling_level", "TRL", "objective.ratio"),
-    hint("dataset_name", "TRL", "data.train"),
-    hint("model_name_or_path", "transformers", "model.path"),
-    hint("output_dir", "transformers", "run.dir"),
-    hint("run_name", "transformers", "run.name"),
-    hint("num_train_epochs", "transformers", "run.epochs"),
-    hint("gradient_accumulation_steps", "transformers", "learner.lanes")
-        .note("nothing to set: accumulation is automatic"),
-    hint("per_device_train_batch_size", "transformers", "optim.gradient_batches")
-        .note("independent of the number of devices"),
-    hint("adam_beta1", "transformers", "optim.beta1"),
-    hint("adam_beta2", "transformers", "optim.beta2"),
-    hint("adam_epsilon", "transformers", "optim.epsilon"),
-    hint("save_steps", "transformers", "checkpoint.every"),
-    hint("save_total_limit", "transformers", "checkpoint.keep"),
-    hint("load_best_model_at_end", "transformers", "checkpoint.keep_best").note("then export with --step best"),
-    hint("eval_steps", "transformers", "eval.every"),
-    hint("gradient_checkpointing", "transformers", "train.checkpointing"),
-    hint("torch_dtype", "transformers", "train.precision"),
-    hint("bf16", "transformers", "train.precision").note("precision = \"bf16\""),
-    hint("lora_r", "PEFT", "train.lora.rank"),
-    hint("system_prompt", "open-r1", "template.system"),
     hint("max_tokens", "vLLM", "rollout.max_new_tokens"),
     hint("n_votes_per_prompt", "TTRL", "rollout.group_size").note("the vote pool"),
     hint("n_samples_per_prompt", "OpenRLHF", "rollout.group_size"),
@@ -264,13 +312,14 @@ pub const ALIASES: &[Alias] = &[
 pub fn alias(name: &str) -> impl Iterator<Item = &'static Alias> {
     let name = name.to_ascii_lowercase();
     let last_word = name.rsplit('.').next().unwrap_or_default();
-    let is_distinctive = last_word.contains('_') && last_word != "top_p" && last_word != "top_k";
+    let is_ambiguous = ["top_p", "top_k"].contains(&last_word);
+    let is_distinctive = last_word.contains('_') && !is_ambiguous;
     let mut found = find_aliases(|known| known == name);
     if found.is_empty() && !super::foreign::is_foreign_section(name.split('.').next().unwrap_or_default()) {
         if name.contains('.') || ["n", "lr"].contains(&last_word) {
             found = find_aliases(|known| known.ends_with(&format!(".{name}")));
         }
-        if found.is_empty() {
+        if found.is_empty() && !is_ambiguous {
             found = find_aliases(|known| known == last_word);
         }
         if found.is_empty() && is_distinctive {

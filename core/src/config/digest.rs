@@ -31,6 +31,8 @@ pub fn keep_decisive_settings(config: &RunConfig) -> RunConfig {
     // Covered by the content hash of the data.
     c.data.answer_lists = false;
     c.data.render_on_demand = false;
+    c.data.max_skipped = 1.0;
+    c.eval.rewards = c.validates_by_function();
     // The other run's pseudo-labels are stored in the ledger.
     c.teacher.run = String::new();
     // So are the known labels.

@@ -11,10 +11,11 @@ use toml::Table;
 pub const FILE: &str = "quorum.json";
 
 /// The keys that are written and read. A model may come from anyone, so none of them names a file or a command.
-const KEYS: [&str; 17] = [
+const KEYS: [&str; 18] = [
     "template.system",
     "template.thinking",
     "data.template",
+    "data.add_columns",
     "data.suffix",
     "data.image_placement",
     "data.choices",

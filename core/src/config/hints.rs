@@ -3,11 +3,15 @@
 use super::aliases::{Alias, alias};
 use super::foreign;
 use super::merge::flatten;
+use super::overlay::MAX_KEY_BYTES;
 use strsim::levenshtein as distance;
 use toml::Table;
 
 /// The end of the message about an unknown key. `root` holds all defaults.
 pub(super) fn suggest_key(path: &str, root: &Table) -> String {
+    if path.len() > MAX_KEY_BYTES {
+        return String::new();
+    }
     if let Some(known) = alias(path).next() {
         return format!("; {}", describe_alias(known));
     }
@@ -36,7 +40,7 @@ fn describe_alias(known: &Alias) -> String {
 
 /// Suggests the intended section if `path` looks like a misspelling of one.
 pub(super) fn suggest_section(path: &str, root: &Table) -> Option<String> {
-    if foreign::is_foreign_section(path) {
+    if foreign::is_foreign_section(path) || path.len() > MAX_KEY_BYTES {
         return None;
     }
     let mut keys = Vec::new();
@@ -48,7 +52,7 @@ pub(super) fn suggest_section(path: &str, root: &Table) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::load;
+    use crate::config::{RunConfig, load, to_table};
 
     #[test]
     fn a_hint_follows_the_whole_path_and_gives_the_conversion() {
@@ -61,7 +65,6 @@ mod tests {
             ("worker.reward.score_function=score.py:compute_score", "--reward"),
             ("worker.rollout.gpu_memory_utilization=0.5", "no effect on the result"),
             ("worker.actor.invented=1", "no counterpart"),
-            ("data.shuffle=false", "no counterpart"),
             ("eval.top_p=0.95", "no counterpart"),
             ("rollout.repetition_penalty=1.05", "no counterpart"),
             ("trainer.total_episodes=15", "is `run.epochs` here"),
@@ -70,7 +73,8 @@ mod tests {
             ("rollout.n=4", "is `rollout.group_size` here"),
             ("num_generations=4", "TRL's num_generations is `rollout.group_size` here"),
         ] {
-            let message = load(None, &[setting.to_owned()]).unwrap_err().to_string();
+            let (key, _) = setting.split_once('=').unwrap();
+            let message = super::suggest_key(key, &to_table(&RunConfig::default()).unwrap());
             assert!(message.contains(hint), "{setting}: {message}");
         }
     }

@@ -1,6 +1,7 @@
 //! Loads a configuration from defaults, recipe, file and overrides, in increasing priority.
 
 use super::error::ConfigError;
+use super::foreign::{BaseSettings, read_overlays};
 use super::merge::{at, flatten, merge, put};
 use super::overlay::Overlay;
 use super::{RunConfig, exported, foreign, methods, presets, prompt_files, recipes};
@@ -99,7 +100,7 @@ pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunCon
     let mut table = to_table(config)?;
     let mut mistakes = Mistakes::new();
     for item in overrides {
-        let Overlay { table: settings, origin } = Overlay::setting(item, &known)?;
+        let Overlay { table: settings, origin, .. } = Overlay::setting(item, &known)?;
         merge(&mut table, settings, &known, "", &origin, &mut mistakes);
     }
     finish(table, &known, mistakes).settle()
@@ -109,7 +110,11 @@ pub fn apply_settings(config: &RunConfig, overrides: &[String]) -> Result<RunCon
 pub fn list_given_keys(file: Option<&Path>, overrides: &[String]) -> BTreeSet<String> {
     let known = to_table(&RunConfig::default()).unwrap_or_default();
     let mut keys = Vec::new();
-    for overlay in read_overlays(BaseSettings::Given(file), overrides, &known, &mut Mistakes::new()).overlays {
+    for mut overlay in read_overlays(BaseSettings::Given(file), overrides, &known, &mut Mistakes::new()).overlays {
+        if overlay.is_translated {
+            // It only suits the other trainer's memory, so `--device auto` may choose another.
+            overlay.take("train", "micro_batch_tokens");
+        }
         flatten(&overlay.table, "", &mut keys);
     }
     keys.into_iter().collect()
@@ -166,39 +171,6 @@ impl Gathered {
     }
 }
 
-/// What the overrides apply to.
-enum BaseSettings<'a> {
-    /// The user's file, if there is one.
-    Given(Option<&'a Path>),
-    /// A run's stored configuration, whose values are final.
-    Resolved(Overlay),
-}
-
-/// The settings of the file and of each override, lowest priority first.
-fn read_overlays(
-    base: BaseSettings,
-    overrides: &[String],
-    known: &Table,
-    mistakes: &mut Mistakes,
-) -> foreign::Translated {
-    let file = match base {
-        BaseSettings::Given(file) if foreign::applies(file, overrides) => {
-            return foreign::translate(file, overrides, known, mistakes);
-        }
-        BaseSettings::Given(file) => file.map(Overlay::read),
-        BaseSettings::Resolved(overlay) => Some(Ok(overlay)),
-    };
-    let settings = overrides.iter().filter(|item| *item != foreign::BARE_OVERRIDES);
-    let mut overlays = Vec::new();
-    for source in file.into_iter().chain(settings.map(|item| Overlay::setting(item, known))) {
-        match source {
-            Ok(overlay) => overlays.push(overlay),
-            Err(e) => mistakes.push(e),
-        }
-    }
-    foreign::Translated { overlays, remarks: foreign::Remarks::default() }
-}
-
 fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathered {
     let mut mistakes = Mistakes::new();
     let known = match to_table(&RunConfig::default()) {
@@ -209,7 +181,8 @@ fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathere
     let has_file = !matches!(base, BaseSettings::Given(None));
     let is_resolved = matches!(base, BaseSettings::Resolved(_));
     let first_unresolved = usize::from(is_resolved);
-    let foreign::Translated { mut overlays, remarks } = read_overlays(base, overrides, &known, &mut mistakes);
+    let foreign::Translated { mut overlays, remarks, has_defaults } =
+        read_overlays(base, overrides, &known, &mut mistakes);
     for (index, overlay) in overlays.iter_mut().enumerate() {
         let kind = if index < first_unresolved { SourceKind::Resolved } else { SourceKind::Given };
         mistakes.extend(rewrite(&mut overlay.table, kind).err());
@@ -218,7 +191,7 @@ fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathere
     let prompt_files = prompt_files::resolve(&mut overlays, first_unresolved, &mut mistakes);
 
     let (method, fitting) = methods::apply(&mut overlays).map_err(|e| mistakes.push(e)).ok().flatten().unzip();
-    let recipe = recipes::chosen(&mut overlays, has_file || !remarks.notes.is_empty(), fitting).unwrap_or_else(|e| {
+    let recipe = recipes::chosen(&mut overlays, has_file || has_defaults, fitting).unwrap_or_else(|e| {
         mistakes.push(e);
         None
     });
@@ -232,11 +205,11 @@ fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathere
         mistakes.push(e);
         None
     });
-    for Overlay { table: settings, origin } in base.into_iter().chain(of_model) {
+    for Overlay { table: settings, origin, .. } in base.into_iter().chain(of_model) {
         merge(&mut table, settings, &known, "", &origin, &mut mistakes);
     }
     presets::apply(&mut table, overlays.iter().map(|o| &o.table));
-    for Overlay { table: settings, origin } in overlays {
+    for Overlay { table: settings, origin, .. } in overlays {
         merge(&mut table, settings, &known, "", &origin, &mut mistakes);
     }
     if by_steps {

@@ -8,6 +8,9 @@ use toml::{Table, Value};
 const OFF_AT_ZERO: [&str; 5] =
     ["eval.every", "eval.questions", "checkpoint.keep_every", "rollout.top_k", "optim.warmup_steps"];
 
+/// A file with more mistakes than this is no configuration at all.
+pub(super) const MAX_MISTAKES: usize = 30;
+
 /// The value at a dotted key.
 pub fn at<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
     match key.split_once('.') {
@@ -38,6 +41,9 @@ pub(super) fn merge(
     mistakes: &mut Vec<ConfigError>,
 ) {
     for (key, value) in overlay {
+        if mistakes.len() >= MAX_MISTAKES {
+            return;
+        }
         let path = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
         let unknown = |path: &str| ConfigError::UnknownKey {
             key: path.to_owned(),
@@ -51,7 +57,7 @@ pub(super) fn merge(
                 None if !inner.is_empty() => {
                     let mut keys = Vec::new();
                     flatten(&inner, &path, &mut keys);
-                    mistakes.extend(keys.iter().map(|key| unknown(key)));
+                    mistakes.extend(keys.iter().take(MAX_MISTAKES).map(|key| unknown(key)));
                 }
                 None => mistakes.push(unknown(&path)),
             },
@@ -72,7 +78,7 @@ pub(super) fn merge(
 
 /// Checks that `value` has the default's type.
 /// Integers are converted to floats, and scalars to strings, where those are expected.
-fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
+pub(super) fn coerce(current: &Value, value: Value, path: &str) -> Result<Value, ConfigError> {
     match (current, value) {
         (_, Value::Integer(-1)) if OFF_AT_ZERO.contains(&path) => Ok(Value::Integer(0)),
         (Value::Float(_), Value::Integer(i)) => Ok(Value::Float(i as f64)),

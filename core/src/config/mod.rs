@@ -30,7 +30,7 @@ pub use aliases::{Conversion, alias};
 pub use digest::{digest, keep_decisive_settings};
 pub use error::ConfigError;
 pub use explain::{Key, Section, annotated, explain, key, reference, sections};
-pub use foreign::BARE_OVERRIDES;
+pub use foreign::is_trl_key;
 pub use load::{Examined, Loader, SourceKind, examine, from_toml, load, to_table, to_toml};
 pub use load::{apply_settings, list_given_keys};
 pub use merge::{at, flatten, put};
@@ -97,6 +97,17 @@ impl RunConfig {
     /// Whether rewards come from Python functions that get this as their ground truth.
     pub fn gives_function(&self, truth: GroundTruth) -> bool {
         self.rollout.reward == RewardSource::Function && self.rollout.ground_truth == truth
+    }
+
+    /// Whether reward functions score the held-out responses.
+    pub fn validates_by_function(&self) -> bool {
+        self.rollout.reward == RewardSource::Function && self.eval.rewards
+    }
+
+    /// Whether that score, and not accuracy, shows if the model got better. If the vote is the functions' ground truth,
+    /// Quorum reads the answers anyway, and a reward for the format must not hide a loss of accuracy.
+    pub fn is_judged_by_function(&self) -> bool {
+        self.validates_by_function() && !self.gives_function(GroundTruth::Majority)
     }
 
     /// Whether the user's own code rewards the responses, whether or not Quorum finds an answer in them.

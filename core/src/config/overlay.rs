@@ -6,18 +6,28 @@ use super::sources;
 use std::path::Path;
 use toml::{Table, Value};
 
+/// Far longer than any key. It bounds how deeply a dotted key nests.
+pub(super) const MAX_KEY_BYTES: usize = 500;
+
 /// Settings from one source.
 pub(super) struct Overlay {
     pub table: Table,
     /// The name of the source, for error messages.
     pub origin: String,
+    /// Whether these settings were made from another trainer's.
+    pub is_translated: bool,
 }
 
 impl Overlay {
     pub fn parse(text: &str, origin: String) -> Result<Self, ConfigError> {
         match text.parse::<Table>() {
-            Ok(table) => Ok(Self { table, origin }),
-            Err(e) => Err(ConfigError::Toml { origin, message: e.to_string() }),
+            Ok(table) => Ok(Self { table, origin, is_translated: false }),
+            Err(error) => {
+                // The error's own text quotes the line, which may be a whole data set.
+                let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+                let line = 1 + before.matches('\n').count();
+                Err(ConfigError::Toml { origin, message: format!("line {line}: {}", error.message()) })
+            }
         }
     }
 
@@ -38,7 +48,7 @@ impl Overlay {
         let key = key.trim();
         let is_text = at(known, key).is_some_and(Value::is_str) && !text.trim().starts_with(['"', '\'']);
         let value = if is_text { Value::String(text.to_owned()) } else { scalar(text.trim()) };
-        if key.is_empty() || key.ends_with('.') {
+        if key.is_empty() || key.ends_with('.') || key.len() > MAX_KEY_BYTES {
             return Err(wrong());
         }
         let mut overlay = Self::empty("--set");
@@ -47,7 +57,7 @@ impl Overlay {
     }
 
     pub fn empty(origin: &str) -> Self {
-        Self { table: Table::new(), origin: origin.to_owned() }
+        Self { table: Table::new(), origin: origin.to_owned(), is_translated: false }
     }
 
     /// Sets a dotted key, and makes its sections as needed.
@@ -91,7 +101,7 @@ fn insert(table: &mut Table, key: &str, value: Value) {
 }
 
 /// Parses a TOML value or one of Python's booleans, falling back to a plain string.
-fn scalar(text: &str) -> Value {
+pub(super) fn scalar(text: &str) -> Value {
     if matches!(text, "True" | "False") {
         return Value::Boolean(text == "True");
     }

@@ -18,19 +18,24 @@ const WHOLE: char = '\u{e000}';
 const TRIMMED: char = '\u{e001}';
 /// Bounds the instructions that a template may execute.
 const FUEL: u64 = 100_000;
+const MAX_JINJA_BYTES: usize = 64 << 10;
+/// The compiler of Jinja recurses once for each operator, of which a template of that size has at most half as many.
+const JINJA_STACK_BYTES: usize = 256 << 20;
 
 /// Replaces file names and Jinja in the overlays from `first` on. Returns the files that were read.
 pub(super) fn resolve(overlays: &mut [Overlay], first: usize, mistakes: &mut Vec<ConfigError>) -> Vec<PathBuf> {
-    let mut reader = PromptReader::default();
+    let has_suffix = overlays.iter().any(|overlay| overlay.has("data", "suffix"));
+    let mut reader = PromptReader { files: Vec::new(), has_suffix };
     let overlays = &mut overlays[first..];
     mistakes.extend(reader.resolve_system(overlays).err());
     mistakes.extend(reader.resolve_template(overlays).err());
     reader.files
 }
 
-#[derive(Default)]
 struct PromptReader {
     files: Vec<PathBuf>,
+    /// Whether any source sets `data.suffix`.
+    has_suffix: bool,
 }
 
 impl PromptReader {
@@ -62,6 +67,7 @@ impl PromptReader {
         let text = self.read(&value).map_err(wrong)?;
 
         let keeps_suffix = overlays[index..].iter().any(|overlay| overlay.has("data", "suffix"));
+        let sets_columns = overlays.iter().any(|overlay| overlay.has("data", "add_columns"));
         let sets_phrase = overlays.iter().any(|overlay| at(&overlay.table, "vote.extract.phrase").is_some());
         let overlay = &mut overlays[index];
         let rendered = if is_jinja(&value, &text) {
@@ -70,9 +76,15 @@ impl PromptReader {
             // MM-UPT appends plain text after a space.
             format!("{WHOLE} {}", text.trim()).trim_end().to_owned()
         } else {
+            if shows_columns(&text) && !self.has_suffix {
+                overlay.set("data.suffix", "".into());
+            }
             overlay.set(key, text.into());
             return Ok(());
         };
+        if !sets_columns {
+            overlay.set("data.add_columns", false.into());
+        }
 
         // What follows the question is the suffix, so that a row's options come before it.
         let after_question = rendered.rfind([WHOLE, TRIMMED]).map_or(0, |at| at + WHOLE.len_utf8());
@@ -109,6 +121,14 @@ impl PromptReader {
     }
 }
 
+/// Whether a template is a prompt around the data's own text. Any other is a question, which gets the usual suffix.
+fn shows_columns(template: &str) -> bool {
+    let template = template.replace("{{", "");
+    // After a letter, a brace begins an argument of LaTeX.
+    let column = Regex::new(r"(^|[^\p{L}}])\{\??[\p{L}_]");
+    template.contains("{question") || column.is_ok_and(|column| column.is_match(&template))
+}
+
 /// Whether a prompt asks for the answer after a phrase, as DAPO's does, and not in a box or in tags.
 fn asks_for_phrase(prompt: &str) -> bool {
     let has_any = |marks: [&str; 2]| marks.iter().any(|mark| prompt.contains(mark));
@@ -126,16 +146,26 @@ fn is_jinja(value: &str, text: &str) -> bool {
 /// Renders Jinja with a mark for the question. Any use of the question but printing it is an error, because the result
 /// would differ from row to row.
 fn render_around_question(source: &str) -> Result<String, String> {
+    if source.len() > MAX_JINJA_BYTES {
+        return Err(format!("this Jinja is larger than the limit of {} KiB", MAX_JINJA_BYTES >> 10));
+    }
     let question = Regex::new(QUESTION).map_err(|error| error.to_string())?;
     let marked = question.replace_all(source.trim(), |found: &Captures| {
         let mark = if found.get(2).is_some() { TRIMMED } else { WHOLE };
         format!("{{{{{} '{mark}' {}}}}}", &found[1], &found[3])
     });
 
-    let mut environment = Environment::new();
-    environment.set_undefined_behavior(UndefinedBehavior::Strict);
-    environment.set_fuel(Some(FUEL));
-    let rendered = environment.render_str(&marked, ()).map_err(|error| {
+    let render = || {
+        let mut environment = Environment::new();
+        environment.set_undefined_behavior(UndefinedBehavior::Strict);
+        environment.set_fuel(Some(FUEL));
+        environment.render_str(&marked, ())
+    };
+    let rendered = std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(JINJA_STACK_BYTES).spawn_scoped(scope, render);
+        thread.ok().and_then(|thread| thread.join().ok()).ok_or("this Jinja cannot be rendered")
+    })?;
+    let rendered = rendered.map_err(|error| {
         let uses_row = error.kind() == ErrorKind::UndefinedError;
         let reason = if uses_row { "it tests or changes the question, or names another variable".into() } else { error.to_string() };
         format!(
@@ -176,7 +206,21 @@ mod tests {
         );
         assert_eq!(prompt(&["data.template={{ content }}!", "data.suffix=?"]), ["{question}!", "?"]);
         assert_eq!(prompt(&["data.format_prompt=Be brief."]), ["{question}", " Be brief."]);
-        assert_eq!(prompt(&["data.template={question} {{a}}"]), ["{question} {{a}}", "method"]);
+    }
+
+    #[test]
+    fn a_template_around_the_question_gets_no_instruction() {
+        assert_eq!(prompt(&["data.template={question} {{a}}"]), ["{question} {{a}}", ""]);
+        assert_eq!(prompt(&["data.preset=geometry3k", "data.template=Q: {text}"]), ["Q: {text}", ""]);
+        assert_eq!(prompt(&["data.suffix=method", "data.template={question}"]), ["{question}", "method"]);
+        assert_eq!(prompt(&[r"data.template=What is \sqrt{x}, {{y}}?"])[1], "method");
+    }
+
+    #[test]
+    fn jinja_cannot_overflow_the_stack() {
+        let sum = |terms: usize| with(&[&format!("data.template={{{{ 1{} }}}}{{{{ content }}}}", "+1".repeat(terms))]);
+        assert!(sum(200_000).unwrap_err().contains("64 KiB"));
+        assert_eq!(sum(32_000).unwrap().data.template, "32001{question}");
     }
 
     #[test]

@@ -17,11 +17,6 @@ const MIN_HEADROOM: f64 = 1e-9;
 pub(super) const WHOLE: f64 = 0.9;
 /// A partial voter is scored as if it had also answered this many rows by chance, since a few rows can flatter it.
 const UNPROVEN_ROWS: f64 = 5.0;
-/// A model's weight also grows with the odds of its mean confidence, to the power `CONFIDENCE_ROWS / rows`, so that
-/// confidence matters less in a larger pool.
-const CONFIDENCE_ROWS: f64 = 200.0;
-/// A model's confidence counts only if its score is at least this share of the best score.
-const CONTENDER_SHARE: f64 = 0.5;
 
 pub(super) struct Consistency<'a> {
     /// The rows that were compared, and their neighbours under each set of features.
@@ -215,32 +210,6 @@ impl Consistency<'_> {
 
     pub fn strengths(&self) -> Vec<f64> {
         self.scores.iter().map(|score| odds(*score).powi(POWER)).collect()
-    }
-
-    /// Lowers the strength of the models that are less sure than another. In a small pool, consistency is mostly noise,
-    /// and of two models that score the same answers, the surer one tends to be the better one.
-    pub fn favour_surer(&self, strengths: &mut [f64]) {
-        let confidences = Vec::from_iter((0..strengths.len()).map(|voter| self.measure_confidence(voter)));
-        let surest = confidences.iter().flatten().copied().fold(0.0, f64::max);
-        for (strength, confidence) in strengths.iter_mut().zip(confidences) {
-            if let Some(confidence) = confidence {
-                *strength *= (odds(confidence) / odds(surest)).powf(CONFIDENCE_ROWS / self.rows.len() as f64);
-            }
-        }
-    }
-
-    /// `None` unless the voter is a local model that scores several answers, and is fairly consistent. A file's
-    /// confidence may mean anything.
-    fn measure_confidence(&self, voter: usize) -> Option<f64> {
-        let ballots = self.rows.iter().map(|row| &row[voter]);
-        let scored = ballots.clone().filter(|ballot| ballot.features.is_some() && ballot.answers.len() > 1).count();
-        let scores_most_rows = 2 * scored > self.rows.len();
-        let is_contender = self.scores[voter] >= CONTENDER_SHARE * self.scores[leader(&self.scores)];
-        if !scores_most_rows || !is_contender {
-            return None;
-        }
-        let top_answers = ballots.filter_map(|ballot| ballot.answers.first());
-        mean(top_answers.map(|&(_, probability)| f64::from(probability)))
     }
 }
 

@@ -14,8 +14,8 @@ const MIN_TRUST: f32 = 0.01;
 pub struct Fuser {
     pub weighing: Weighing,
     pub suspects: Vec<Suspect>,
-    /// For each voter, whether another agrees with it beyond chance.
-    pub confirmed: Vec<bool>,
+    /// Whether neither the evidence nor the user says which voter is better.
+    pub is_undecided: bool,
     guards: Guards,
 }
 
@@ -31,9 +31,12 @@ impl Fuser {
     /// `fixed` has each voter's configured share, if any. Images are compared only if `one_question` is true.
     pub fn fit(rows: &[&Ballots], fixed: &[Option<f32>], one_question: bool, threads: usize) -> Self {
         let measured = VoterStatistics::new(rows, fixed.len(), one_question, threads);
-        let confirmed = (0..fixed.len()).map(|voter| measured.pairs.confirmed(voter)).collect();
-        let mut fuser =
-            Self { weighing: measured.weigh(fixed), suspects: Vec::new(), confirmed, guards: Guards::default() };
+        let mut fuser = Self {
+            weighing: measured.weigh(fixed),
+            suspects: Vec::new(),
+            is_undecided: false,
+            guards: Guards::default(),
+        };
         let mut varying = Vec::new();
         for voter in (0..fixed.len()).filter(|&voter| fixed[voter] != Some(0.0)) {
             match find_constant_answer(rows, voter) {
@@ -47,6 +50,9 @@ impl Fuser {
         }
         fuser.note_copies(&measured, &varying, fixed);
         let overruled = if one_question { fuser.note_coarse(&measured, &varying, fixed) } else { Vec::new() };
+        let has_evidence = fuser.weighing.evidence == Evidence::Consistency && fuser.weighing.doubt.is_none();
+        let is_set_by_hand = fixed.iter().flatten().any(|&share| share > 0.0);
+        fuser.is_undecided = !has_evidence && !is_set_by_hand && overruled.is_empty();
         fuser.guards = Guards::new(&fuser.weighing, fixed, overruled);
         fuser
     }

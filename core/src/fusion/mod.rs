@@ -8,19 +8,17 @@
 //!
 //! A voter's consistency c is its agreement with itself on the five most similar images, corrected for chance. It is
 //! measured with the image features of every local voter. The weight is (c / (1 − c))⁶, so a random or constant voter
-//! gets next to none. In a small pool, the more confident of two local models gets a head start. Among n voters that
-//! agree beyond chance, these weights apply only if n is at most 2, or if the leader's odds are n times those of the
-//! next. If one voter tells answers apart that another lumps together, the finer voter decides between them, provided
-//! that similar images bear it out.
+//! gets next to none. Among n voters that agree beyond chance, these weights apply only if n is at most 2, or if the
+//! leader's odds are n times those of the next. If one voter tells answers apart that another lumps together, the finer
+//! voter decides between them, provided that similar images bear it out.
 //!
 //! Otherwise every voter has one vote. It has less if Cohen's κ with each other voter is below 0.2 by two standard
 //! errors. A voter that agrees more with the others gets slightly more weight, which is enough to break a tie but never
 //! to overturn a majority. That agreement is a mean over the half of the others that it agrees with least, so that
 //! copies do not support each other. A voter that names one answer and skips the other rows keeps a whole vote here,
-//! and agreement then breaks no ties. Confidences break ties too, but those of a voter that agrees with no other beyond
-//! chance, in ten or more rows, are first scaled down, until its answers lead by no more than the least confident
-//! voter's on average. A hash of the row breaks any remaining tie. If a majority or the closest text wins with the
-//! smaller share, it takes the largest share as its confidence.
+//! and agreement then breaks no ties. Confidences break ties too, but unless consistency clearly shows the better
+//! voter, each counts only by its rank among that voter's own confidences. A hash of the row breaks any remaining tie.
+//! If an answer wins with the smaller share, it takes the largest share as its confidence.
 
 mod agreement;
 mod consistency;
@@ -174,10 +172,7 @@ impl<'a> VoterStatistics<'a> {
         let Self { rows, pairs, consistency, .. } = self;
         let voters = fixed.len();
         let answered = Vec::from_iter((0..voters).map(|v| rows.iter().filter(|row| row[v].answer().is_some()).count()));
-        let Strengths { by_voter: mut strengths, evidence, doubt } = self.estimate_strengths(voters);
-        if let Some(consistency) = consistency.as_ref().filter(|_| evidence == Evidence::Consistency) {
-            consistency.favour_surer(&mut strengths);
-        }
+        let Strengths { by_voter: strengths, evidence, doubt } = self.estimate_strengths(voters);
         let differing = rows.iter().filter(|row| differ(row.iter().filter_map(Ballot::answer))).count();
         let free = (0..voters).filter(|&v| fixed[v].is_none() && answered[v] > 0).count();
         let matters = differing as f64 > NEGLIGIBLE * rows.len() as f64 && free > 1;

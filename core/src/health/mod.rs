@@ -292,6 +292,18 @@ fn assess_steps(points: &[Point], fields: &[FieldShares], probes: &[Probe], conf
         // These rewards compare free-form texts, so answers need not agree.
         reasons.retain(|r| !["scattered", "unanimous", "falling_apart", "one_answer", "variety"].contains(&r.rule));
     }
+    if config.is_judged_by_function() {
+        reasons.retain(|r| r.rule != "accuracy");
+    }
+    if config.rewards_by_program() && point::sum(recent(points, w), |point| point.used) > Some(0.0) {
+        // The user's code tells the responses apart, whatever Quorum reads in them.
+        reasons.retain(|r| !["dropped", "scattered", "unanimous"].contains(&r.rule));
+        for reason in
+            reasons.iter_mut().filter(|r| r.level == Level::Failing && ["cut_off", "one_answer"].contains(&r.rule))
+        {
+            reason.level = Level::Watch;
+        }
+    }
     if config.imitates() {
         // Self-training learns from unanimous teacher votes like any others.
         reasons.retain(|r| r.rule != "unanimous");

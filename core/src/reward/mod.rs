@@ -1,7 +1,8 @@
 //! Turns a group's vote into one reward for each response. MM-UPT's reward is in `majority.rs`, and each other choice
 //! of `rollout.reward` has a file like it.
 //!
-//! A response without an answer never gets more than 0 (INV-9), except from the user's Python functions.
+//! A response without an answer never gets more than 0 (INV-9), except from the user's Python functions and
+//! from another trainer's reward for a format.
 
 mod clear_view;
 mod command;
@@ -12,6 +13,7 @@ mod expected;
 mod function;
 mod ground_truth;
 mod judge;
+mod label_reward;
 mod majority;
 mod margin;
 mod novelty;
@@ -21,6 +23,7 @@ mod soft;
 
 pub use command::bounded;
 pub use function::RewardFunction;
+pub use label_reward::LabelReward;
 
 use crate::types::Completion;
 use crate::vote::{VoteRecord, VoteRule};

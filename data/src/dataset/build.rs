@@ -13,7 +13,7 @@ use super::picture::{self, ImageCell};
 use super::stored::Reread;
 use super::{Skipped, choices, markup};
 use crate::fault::Fault;
-use crate::prompt::{IMAGE_PLACEHOLDER, number_images, place_images};
+use crate::prompt::{IMAGE_PLACEHOLDER, mark_mentions, number_images, place_images};
 use crate::record::{ImageBytes, Record, without_images};
 use crate::template::{QUESTION, Shown};
 use quorum_core::answer::Label;
@@ -68,13 +68,13 @@ impl Builder<'_> {
         let options = self.loader.options;
         let mut notes = Vec::new();
         let mut chat = self.conversation()?;
+        notes.extend(self.merge_shadowed(&mut chat));
         notes.extend(
             (chat.more > 0).then_some(Note::LaterQuestions).into_iter().chain(chat.rendered.then_some(Note::Rendered)),
         );
         let prefill = chosen.implied.prefill.as_ref().and_then(|column| self.prose(column)).or(chat.prefill.take());
         notes.extend(prefill.is_some().then_some(Note::Continued));
         notes.extend((chat.has_stray_reply && prefill.is_none()).then_some(Note::AssistantLeftOut));
-        notes.extend(self.check_shadowed(&chat));
         let cells = self.images(&mut chat, &mut notes)?;
         let shown = self.shown(chat.question)?;
         let mut question =
@@ -100,14 +100,14 @@ impl Builder<'_> {
         }
         let mut loaded = Vec::new();
         for (index, cell) in cells.into_iter().enumerate() {
-            let (pages, loss) = self.loader.load(cell, index, self.reread)?;
-            notes.extend(loss.map(Note::Lost));
-            loaded.push(pages);
+            loaded.push(self.loader.load(cell, index, self.reread)?);
         }
         let question = place_pages(&question, order.iter().map(|&i: &usize| loaded[i].len()));
         let images = order.into_iter().flat_map(|i| loaded[i].clone()).collect();
         let set = chosen.implied.set.as_ref().and_then(|column| self.prose(column));
-        let record = Record { id, question, images, response, system, choices, prefill, set, ..Record::default() };
+        let data_source = set.clone();
+        let record =
+            Record { id, question, images, response, system, choices, prefill, set, data_source, ..Record::default() };
         Ok(Built { record, labels, notes, images: loaded.concat() })
     }
 
@@ -116,14 +116,24 @@ impl Builder<'_> {
         self.chosen.question.as_ref().map_or_else(|| Ok(Conversation::default()), read)
     }
 
-    /// A note if the ignored column `prompt` has more than the question that is used.
-    fn check_shadowed(&self, used: &Conversation) -> Option<Note> {
+    /// Takes the system prompt of a conversation that stands beside the question, and all of that conversation if it
+    /// asks the same question. Returns a note if something of the column is left out.
+    fn merge_shadowed(&self, used: &mut Conversation) -> Option<Note> {
         let column = self.chosen.shadowed.as_ref().filter(|column| !self.row.column(column).is_missing())?;
-        let is_same = Conversation::from_cell(column, self.row.column(column)).is_ok_and(|ignored| {
-            let has_same_question = without_images(&ignored.question) == without_images(&used.question);
-            has_same_question && ignored.system == used.system && ignored.prefill.is_none()
-        });
-        (!is_same).then(|| Note::Shadowed(quoted(column)))
+        let cell = self.row.column(column);
+        let note = Some(Note::Shadowed(quoted(column)));
+        let Ok(other) = Conversation::from_cell(column, cell) else { return note };
+        let question = without_images(&used.question);
+        let has_turns = !cell.parsed().is_scalar();
+        if has_turns && used.system.is_empty() && other.question.contains(&question) {
+            *used = other;
+            return None;
+        }
+        if used.system.is_empty() {
+            used.system.clone_from(&other.system);
+        }
+        let is_same = without_images(&other.question) == question && other.system == used.system;
+        note.filter(|_| !is_same || other.prefill.is_some())
     }
 
     fn text(&self, column: Option<&String>) -> Result<Option<String>, Fault> {
@@ -177,6 +187,7 @@ impl Builder<'_> {
                 _ => notes.push(Note::HiddenContext(column.clone())),
             }
         }
+        notes.extend(implied.not_added.iter().map(|column| Note::NotAdded(quoted(column))));
         choices::read_from_row(self.row, implied, question, notes)
     }
 
@@ -245,6 +256,11 @@ impl Builder<'_> {
         if let Some(cells) = found.as_mut().filter(|_| conversation.later_images > 0) {
             let own = conversation.question.matches(IMAGE_PLACEHOLDER).count();
             cells.truncate(own.max(cells.len().saturating_sub(conversation.later_images)));
+        }
+        let images = found.as_ref().map(Vec::len).or(chosen.images.is_empty().then_some(0));
+        if let Some(marked) = mark_mentions(&conversation.question, images) {
+            conversation.question = marked;
+            notes.push(Note::MentionedImage);
         }
         if chosen.needs_images(self.loader.options) {
             found = found.filter(|cells| !cells.is_empty());

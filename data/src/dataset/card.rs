@@ -2,8 +2,7 @@
 
 use globset::{GlobBuilder, GlobMatcher};
 use std::path::Path;
-use yaml_rust2::scanner::{Scanner, TokenType};
-use yaml_rust2::{Yaml, YamlLoader};
+use yaml_rust2::Yaml;
 
 pub(super) const CARD: &str = "README.md";
 
@@ -28,7 +27,7 @@ impl Card {
         let first = front.next();
         let rest = front.take_while(|line| !line.starts_with(char::is_alphabetic));
         let yaml = first.into_iter().chain(rest).collect::<Vec<_>>().join("\n");
-        let documents = is_plain(&yaml).then(|| YamlLoader::load_from_str(&yaml).ok()).flatten().unwrap_or_default();
+        let documents = quorum_core::yaml::parse(&yaml).unwrap_or_default();
         Self(documents.iter().flat_map(|document| list(&document["configs"])).filter_map(Config::parse).collect())
     }
 
@@ -38,20 +37,6 @@ impl Card {
             .iter()
             .find(|c| name.map_or(c.default || c.name == "default" || self.0.len() == 1, |name| c.name == name))
     }
-}
-
-/// Whether it has neither aliases nor deep nesting, with which a short text can exhaust memory or the stack.
-pub(super) fn is_plain(yaml: &str) -> bool {
-    let mut depth = 0i32;
-    Scanner::new(yaml.chars()).all(|token| {
-        match token.1 {
-            TokenType::BlockSequenceStart | TokenType::BlockMappingStart => depth += 1,
-            TokenType::BlockEnd => depth -= 1,
-            TokenType::Alias(_) => return false,
-            _ => {}
-        }
-        depth < 32
-    })
 }
 
 fn list(value: &Yaml) -> &[Yaml] {

@@ -15,6 +15,8 @@ use crate::record::{ColumnUse, Columns};
 use crate::template::{QUESTION, Template};
 use std::path::Path;
 
+const PROMPTS: [&str; 3] = ["prompt", "messages", "conversations"];
+
 /// Column names of one file; `None` = not read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Chosen {
@@ -30,7 +32,7 @@ pub(super) struct Chosen {
     pub implied: Implied,
     /// The question column, if one fixed question replaces it.
     pub replaced: Option<String>,
-    /// The column `prompt`, if the questions come from another only because its name is preferred.
+    /// The column `prompt` or one of messages, if the questions come from another only because its name is preferred.
     pub shadowed: Option<String>,
 }
 
@@ -87,7 +89,8 @@ impl Chosen {
             chosen.implied.label = chosen.answer.is_some();
         }
         if chosen.question.is_some() && question.contains('|') {
-            chosen.shadowed = spelled("prompt", available).filter(|name| !chosen.reads(name));
+            let mut prompts = PROMPTS.into_iter().filter_map(|name| spelled(name, available));
+            chosen.shadowed = prompts.find(|name| !chosen.reads(name));
         }
         if chosen.template.is_fixed() {
             chosen.replaced = choose("question", &question, available).ok().flatten().and_then(|mut c| c.pop());

@@ -14,6 +14,7 @@ use crate::fault::Fault;
 use crate::pages::{self, DocumentFormat, Inspection, PageFile, PageRequest, PageSelection, UnclearField, name_page};
 use crate::prompt::IMAGE_PLACEHOLDER;
 use crate::record::ImageBytes;
+use quorum_core::text::count;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
@@ -90,6 +91,7 @@ impl<'a> Document<'a> {
         let refuse = |reason: String| refuse(&file, &reason);
         check_size(bytes.len() as u64, &options.limits).map_err(refuse)?;
         let is_photograph = DocumentFormat::detect(bytes) == Some(DocumentFormat::Heic);
+        let last_named = named.iter().flat_map(|named| &named.ranges).filter_map(|range| range.to.or(range.from)).max();
         let selection = match named {
             Some(named) => named,
             None if is_photograph => PageSelection::default(),
@@ -111,6 +113,16 @@ impl<'a> Document<'a> {
             document.list_pages(&request, settings).map_err(refuse)?;
         } else {
             document.render_pages(&request).map_err(refuse)?;
+        }
+        let is_refused = matches!(
+            document.pages.first(),
+            Some(SelectedPage { image: PageImage::Deferred(Deferred::Refuse(_)), .. })
+        );
+        if let Some(page) = last_named.filter(|&page| page > document.page_count && !is_refused) {
+            return Err(refuse(format!(
+                "the row names page {page}, but it has {}",
+                count(document.page_count.into(), "page")
+            )));
         }
         Ok(document)
     }

@@ -1,4 +1,5 @@
-//! Images of records: loading and checking each once. A name leaves the data directory only through a link inside it.
+//! Images of records: loading and checking each once.
+//! With `data.image_root` or in a data set from the hub, a name leaves its directory only through a link inside it.
 //!
 //! An image cell holds a path, bytes, base64, a `{bytes, path}` object or a list of these, or the `index` of the row
 //! that has the image. `<img>PATH</img>` in a question works too. A JPEG, PNG or WebP extension may be left out. URLs
@@ -15,11 +16,11 @@ use super::name::quoted;
 use super::picture::{ImageCell, is_image};
 use super::stored::{MAX_INLINE_BYTES, Reread, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
-use crate::decode::{DecodeError, Loss, decode_noting, dimensions};
+use crate::decode::{DecodeError, decode, dimensions};
 use crate::fault::Fault;
 use crate::pages::{DocumentFormat, PageSelection, split_page_name, split_range_name};
 use crate::record::ImageBytes;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,22 +28,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Tried in this order where a name leaves its extension out.
 const EXTENSIONS: [&str; 7] = ["jpg", "jpeg", "png", "webp", "JPG", "JPEG", "PNG"];
 
-/// One image or the pages of one document, and what was lost in decoding.
-pub(super) type Checked = (Vec<ImageBytes>, Option<Loss>);
-
 /// The file and the row from which an image can be read again.
 type Origin = (Arc<Path>, Option<Reread>);
 
 pub(super) enum LoadedFile<'a> {
-    Image(ImageBytes, Option<Loss>),
+    Image(ImageBytes),
     Document(Document<'a>),
 }
 
 impl LoadedFile<'_> {
-    pub fn into_images(self) -> Result<Checked, Fault> {
+    pub fn into_images(self) -> Result<Vec<ImageBytes>, Fault> {
         match self {
-            Self::Image(image, loss) => Ok((vec![image], loss)),
-            Self::Document(document) => Ok((document.join_pages()?, None)),
+            Self::Image(image) => Ok(vec![image]),
+            Self::Document(document) => document.join_pages(),
         }
     }
 }
@@ -52,36 +50,52 @@ pub(super) struct Loader<'a> {
     file: Arc<Path>,
     /// Directory of that file.
     base: &'a Path,
-    /// Directory of the data set: paths are tried from here next, and may not leave it.
+    /// Directory of the data set: paths are tried from here next.
     root: &'a Path,
     pub options: &'a OpenOptions,
     /// Many rows may name one image.
-    known: Mutex<HashMap<String, Checked>>,
+    known: Mutex<HashMap<String, Vec<ImageBytes>>>,
     /// A folder below `base` in which paths are tried last.
     pub folder: Option<PathBuf>,
     /// The real paths of the files that were opened.
     opened: Mutex<HashSet<PathBuf>>,
+    /// Those of them that lie outside `root`.
+    outside: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl<'a> Loader<'a> {
     pub fn new(file: &'a Path, root: &'a Path, options: &'a OpenOptions) -> Self {
         let base = file.parent().unwrap_or(Path::new(""));
-        Self { file: file.into(), base, root, options, known: Mutex::default(), folder: None, opened: Mutex::default() }
+        Self {
+            file: file.into(),
+            base,
+            root,
+            options,
+            known: Mutex::default(),
+            folder: None,
+            opened: Mutex::default(),
+            outside: Mutex::default(),
+        }
     }
 
     pub fn take_opened(&mut self) -> HashSet<PathBuf> {
         std::mem::take(self.opened.get_mut().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// One of the opened files that lie outside the data's folder.
+    pub fn take_outside(&mut self) -> Option<PathBuf> {
+        self.outside.get_mut().unwrap_or_else(PoisonError::into_inner).pop_first()
+    }
+
     /// The file of this name, if it exists and may be read.
     pub fn locate(&self, name: &str) -> Option<PathBuf> {
-        resolve(name, self).ok().filter(|path| path.is_file())
+        resolve(name, self).ok().map(|file| file.path).filter(|path| path.is_file())
     }
 
     /// Loads image number `index` of a row.
-    pub fn load(&self, cell: ImageCell, index: usize, row: Option<&Reread>) -> Result<Checked, Fault> {
+    pub fn load(&self, cell: ImageCell, index: usize, row: Option<&Reread>) -> Result<Vec<ImageBytes>, Fault> {
         match cell {
-            ImageCell::Loaded(image) => Ok((vec![image], None)),
+            ImageCell::Loaded(image) => Ok(vec![image]),
             ImageCell::Bytes(bytes, name) => {
                 let origin =
                     row.filter(|_| bytes.len() > MAX_INLINE_BYTES).map(|row| (self.file.clone(), Some(row.clone())));
@@ -99,14 +113,13 @@ impl<'a> Loader<'a> {
     }
 
     /// Loads a file that a table names, or some pages of it.
-    fn load_named(&self, name: &str) -> Result<Checked, Fault> {
+    fn load_named(&self, name: &str) -> Result<Vec<ImageBytes>, Fault> {
         if let Some((file, page)) = split_page_name(name) {
             let document = self.open_pages(file, PageSelection::only(page))?;
-            let images = document.split_pages().map(|(_, image)| image).collect::<Result<_, _>>()?;
-            return Ok((images, None));
+            return document.split_pages().map(|(_, image)| image).collect();
         }
         if let Some((file, selection)) = split_range_name(name) {
-            return Ok((self.open_pages(file, selection)?.join_range(name)?, None));
+            return self.open_pages(file, selection)?.join_range(name);
         }
         self.load_file(name, name)?.into_images()
     }
@@ -126,7 +139,8 @@ impl<'a> Loader<'a> {
     /// A file's content and its real path.
     fn read(&self, path: &str, name: &str) -> Result<(Vec<u8>, Arc<Path>), Fault> {
         let fault = |kind, reason: String| Fault::new(kind, format!("image {}: {reason}", quoted(name)));
-        let path = resolve(path, self)?;
+        let FoundFile { path, is_outside } = resolve(path, self)?;
+        self.outside.lock().unwrap_or_else(PoisonError::into_inner).extend(is_outside.then(|| path.clone()));
         let max = self.options.limits.max_bytes;
         self.opened.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
         let bytes = read_file(&path, max).map_err(|e| fault(Fault::IMAGE_PATH, e.to_string()))?;
@@ -148,30 +162,24 @@ impl<'a> Loader<'a> {
             let file = keep_document(&bytes, name, origin);
             return Document::open(file, &bytes, None, self.options).map(LoadedFile::Document);
         }
-        let (image, loss) = self.check(bytes, name, origin).map_err(|error| undecodable(shown, &error))?;
-        Ok(LoadedFile::Image(image, loss))
+        self.check(bytes, name, origin).map(LoadedFile::Image).map_err(|error| undecodable(shown, &error))
     }
 
-    fn check(
-        &self,
-        bytes: Vec<u8>,
-        name: Option<String>,
-        origin: Option<Origin>,
-    ) -> Result<(ImageBytes, Option<Loss>), DecodeError> {
+    fn check(&self, bytes: Vec<u8>, name: Option<String>, origin: Option<Origin>) -> Result<ImageBytes, DecodeError> {
         let limits = &self.options.limits;
-        let decode = || decode_noting(&bytes, limits).map(|(image, loss)| (image.dimensions(), loss));
-        let (dimensions, loss) = match &self.options.check {
-            ImageCheck::Header => (dimensions(&bytes, limits)?, None),
+        let decode = || decode(&bytes, limits).map(|image| image.dimensions());
+        let dimensions = match &self.options.check {
+            ImageCheck::Header => dimensions(&bytes, limits)?,
             ImageCheck::Unless(decoded) if decoded.contains(&blake3::hash(&bytes)) => {
-                dimensions(&bytes, limits).map(|size| (size, None)).or_else(|_| decode())?
+                dimensions(&bytes, limits).or_else(|_| decode())?
             }
             ImageCheck::Full | ImageCheck::Unless(_) => decode()?,
         };
         // The header alone may be unreadable where the whole decodes. Such an image has no entry to answer for it.
         let origin =
             origin.filter(|_| self.options.lazy && crate::decode::dimensions(&bytes, limits) == Ok(dimensions));
-        let Some(origin) = origin else { return Ok((ImageBytes::new(bytes, name), loss)) };
-        Ok((leave_on_disk(&bytes, name, origin, dimensions), loss))
+        let Some(origin) = origin else { return Ok(ImageBytes::new(bytes, name)) };
+        Ok(leave_on_disk(&bytes, name, origin, dimensions))
     }
 }
 
@@ -196,8 +204,14 @@ fn undecodable(name: &str, error: &DecodeError) -> Fault {
     Fault::new(kind, format!("{}: {error}", quoted(name)))
 }
 
+struct FoundFile {
+    /// Without any links.
+    path: PathBuf,
+    is_outside: bool,
+}
+
 /// The file that `name` means: relative to `data.image_root`, else to the file that names it, else to the data set.
-fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
+fn resolve(name: &str, loader: &Loader) -> Result<FoundFile, Fault> {
     let options = loader.options;
     let fault = |reason: String| Fault::new(Fault::IMAGE_PATH, format!("image {}: {reason}", quoted(name)));
     let root = options.image_root.as_deref().unwrap_or(loader.root);
@@ -217,14 +231,17 @@ fn resolve(name: &str, loader: &Loader) -> Result<PathBuf, Fault> {
     };
     let real = path.canonicalize().map_err(|e| fault(e.to_string()))?;
     if is_written_inside(&path, root) {
-        return Ok(real);
+        return Ok(FoundFile { path: real, is_outside: false });
     }
     let home = as_directory(root).canonicalize().map_err(|e| fault(format!("{}: {e}", root.display())))?;
     // A data file that was found through a link to a directory has its images there.
     let linked = options.image_root.is_none() && loader.base.starts_with(root);
     let base = as_directory(loader.base).canonicalize().ok().filter(|_| linked);
-    if real.starts_with(&home) || base.is_some_and(|b| real.starts_with(b)) || is_hub_blob(&real, &home) {
-        return Ok(real);
+    let is_inside = real.starts_with(&home) || base.is_some_and(|b| real.starts_with(b)) || is_hub_blob(&real, &home);
+    // A stranger's data must not reach into this machine's files.
+    let may_leave = options.image_root.is_none() && find_hub_repository(&home).is_none();
+    if is_inside || may_leave {
+        return Ok(FoundFile { path: real, is_outside: !is_inside });
     }
     Err(fault(format!("leads out of {}; set data.image_root to a directory that holds all images", home.display())))
 }
@@ -246,8 +263,10 @@ fn as_directory(path: &Path) -> &Path {
 /// `blobs` that repositories share.
 fn is_hub_blob(real: &Path, home: &Path) -> bool {
     let repository = home.ancestors().find(|a| a.file_name().is_some_and(|n| n == "snapshots")).and_then(Path::parent);
-    let is_cached =
-        |dir: &&Path| dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"datasets--"));
-    let cache = repository.filter(is_cached).and_then(Path::parent);
+    let cache = find_hub_repository(home).and_then(Path::parent);
     repository.into_iter().chain(cache).any(|dir| real.starts_with(dir.join("blobs")))
+}
+
+fn find_hub_repository(home: &Path) -> Option<&Path> {
+    home.ancestors().find(|dir| dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"datasets--")))
 }

@@ -37,6 +37,8 @@ pub(super) struct Implied {
     pub choices: Vec<String>,
     /// The template shows them.
     pub shows_choices: bool,
+    /// The columns that `data.add_columns` would show.
+    pub not_added: Vec<String>,
     /// Further image columns, for rows in which the chosen ones are empty.
     pub spare_images: Vec<String>,
     /// The number by which other rows of a VLMEvalKit file refer to a row's image.
@@ -96,6 +98,11 @@ impl Implied {
         this.prefill = unread(PREFILL).pop();
         this.choices = present(CHOICES, available).next().map_or_else(|| option_columns(available), |name| vec![name]);
         this.shows_choices = this.choices.iter().any(|name| is_read(name) || name == SHOWN_CHOICES);
+        if !options.add_columns {
+            let choices = if this.shows_choices { Vec::new() } else { std::mem::take(&mut this.choices) };
+            this.not_added = this.system.take().into_iter().chain(choices).chain(unread(CONTEXT)).collect();
+            return this;
+        }
         // A preset knows its layout.
         if options.preset.is_empty() {
             this.extend_prompt = ["{question}", TRIMMED_QUESTION].contains(&options.template.as_str());

@@ -55,6 +55,7 @@ mod split_names;
 mod splits;
 mod stored;
 mod typed_values;
+mod unusable;
 mod walk;
 
 pub use crate::skipped::Skipped;
@@ -77,6 +78,7 @@ pub use select::select_files;
 pub(crate) use stored::Page;
 pub use stored::StoredImage;
 pub use typed_values::unwrap_typed_cell;
+pub use unusable::{NO_LABELLED_FIELD, skips_too_many};
 
 use crate::fault::{Fault, MAX_SKIPPED_ROWS_STORED, SkippedRow};
 use crate::record::{ColumnUse, Record};
@@ -96,6 +98,8 @@ pub struct Dataset {
     row_count: u64,
     /// The column whose questions a fixed template replaces.
     replaced_column: Option<String>,
+    /// One of the images that lie outside the data's folder.
+    outside_image: Option<PathBuf>,
     skipped_rows: Vec<SkippedRow>,
     skipped: Vec<Skipped>,
     by_kind: BTreeMap<&'static str, u64>,
@@ -139,6 +143,7 @@ impl Dataset {
             files: Vec::new(),
             row_count: 0,
             replaced_column: None,
+            outside_image: None,
             skipped_rows: Vec::new(),
             skipped: Vec::new(),
             by_kind: BTreeMap::new(),
@@ -250,6 +255,19 @@ impl Dataset {
     /// The column whose questions a fixed template replaces by others.
     pub fn replaced_column(&self) -> Option<&str> {
         self.replaced_column.as_deref()
+    }
+
+    /// Call this before a hosted model gets the images.
+    ///
+    /// # Errors
+    /// A row names an image outside the data's folder, which may be any picture on this machine.
+    pub fn check_images_may_be_sent(&self) -> Result<(), String> {
+        let Some(image) = &self.input_rows().outside_image else { return Ok(()) };
+        Err(format!(
+            "{} lies outside the data's folder, and would be sent to a hosted model; if it may be, set data.image_root to \
+             a directory that holds all images",
+            quorum_core::shell::path(image)
+        ))
     }
 
     /// Where it was read from.

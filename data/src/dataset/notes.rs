@@ -1,14 +1,13 @@
 //! Notes for the user about how rows were interpreted, counted over a data set.
 
 use super::PREFILL;
-use crate::decode::Loss;
 use quorum_core::text::count;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Note {
     LaterQuestions,
-    Lost(Loss),
+    MentionedImage,
     TextOnly,
     Rendered,
     /// With the column.
@@ -24,6 +23,8 @@ pub(super) enum Note {
     /// With the columns, and the lines of a template that shows them.
     HiddenChoices(String, String),
     HiddenContext(String),
+    /// With the column.
+    NotAdded(String),
     GuessedLabel(String),
     /// With the value of `data.answer_form`.
     Unwrapped(&'static str),
@@ -39,11 +40,8 @@ impl Note {
     fn text(&self) -> String {
         match self {
             Self::LaterQuestions => "conversations with several questions: the first of each is read".into(),
-            Self::Lost(Loss::BlankOnWhite) => {
-                "images are blank, because their transparent ground becomes white; put them on a dark ground".into()
-            }
-            Self::Lost(Loss::ClippedGrey) => {
-                "images of 16-bit grey: levels above 255 become white; convert them to 8 bits".into()
+            Self::MentionedImage => {
+                "a `<image>` within a sentence is read as a word, and not as the place of an image".into()
             }
             Self::TextOnly => "rows without an image are asked as text questions".into(),
             Self::Rendered => "prompts hold a chat template already; it is replaced by the model's own".into(),
@@ -71,6 +69,7 @@ impl Note {
             Self::HiddenContext(name) => {
                 format!("column `{name}` is not shown to the model: add {{{name}}} to data.template")
             }
+            Self::NotAdded(name) => format!("column `{name}` is not shown to the model (data.add_columns)"),
             Self::GuessedLabel(name) => {
                 format!("labels are read from column `{name}`; data.answer_column names another")
             }

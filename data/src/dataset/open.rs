@@ -4,9 +4,9 @@ use super::account::FileCounts;
 use super::answers::Labels;
 use super::build::Built;
 use super::documents::place_pages;
-use super::images::{Checked, LoadedFile, Loader};
+use super::images::{LoadedFile, Loader};
 use super::kinds::{Input, Kind};
-use super::notes::{Note, Notes};
+use super::notes::Notes;
 use super::reading::{FileReader, Outcome, batch_rows, failed};
 use super::source::{self, Source};
 use super::{Dataset, FileRows, OpenOptions, Skipped, letters, repeats, splits};
@@ -15,7 +15,7 @@ use crate::fault::{Fault, SkippedRow};
 use crate::pages::PageSelection;
 use crate::progress::count_rows;
 use crate::prompt::{ImagePlacement, place_images};
-use crate::record::Record;
+use crate::record::{ImageBytes, Record};
 use crate::template::Template;
 use quorum_core::answer::options::after_letter;
 use quorum_core::config::sources;
@@ -99,6 +99,7 @@ impl Gathered {
             let outcomes = reader.read(&self.progress)?;
             self.named.extend(reader.take_opened());
             let data = &mut self.data;
+            data.outside_image = data.outside_image.take().or(reader.take_outside());
             if let Some(chosen) = &reader.chosen {
                 let stem = splits::stem(file);
                 let columns = chosen.summary();
@@ -131,7 +132,7 @@ impl Gathered {
         let one = |file: &Input| {
             let name = file.path.strip_prefix(&source.root).unwrap_or(&file.path).display().to_string();
             let loader = Loader::new(&file.path, &source.root, options);
-            let build = |(name, images): (String, Result<Checked, Fault>)| {
+            let build = |(name, images): (String, Result<Vec<ImageBytes>, Fault>)| {
                 images.and_then(|images| build_row(images, &name, &question)).map_err(|fault| {
                     let id = Some(name.clone());
                     let question = Some(question.clone());
@@ -199,19 +200,19 @@ pub(super) fn add_new<T: PartialEq>(to: &mut Vec<T>, mut items: Vec<T>) {
 }
 
 /// The name and the images of each row that a file in a folder gives.
-fn load_rows(path: &Path, name: String, loader: &Loader) -> Vec<(String, Result<Checked, Fault>)> {
+fn load_rows(path: &Path, name: String, loader: &Loader) -> Vec<(String, Result<Vec<ImageBytes>, Fault>)> {
     let absolute = std::path::absolute(path).map_err(|e| Fault::new(Fault::IMAGE_PATH, e.to_string()));
     match absolute.and_then(|absolute| loader.load_file(&absolute.display().to_string(), &name)) {
         Ok(LoadedFile::Document(document)) if document.is_split() => {
-            document.split_pages().map(|(name, page)| (name, page.map(|page| (vec![page], None)))).collect()
+            document.split_pages().map(|(name, page)| (name, page.map(|page| vec![page]))).collect()
         }
         loaded => vec![(name, loaded.and_then(LoadedFile::into_images))],
     }
 }
 
-fn build_row((images, loss): Checked, name: &str, question: &str) -> Result<Built, Fault> {
+fn build_row(images: Vec<ImageBytes>, name: &str, question: &str) -> Result<Built, Fault> {
     let choices = quorum_core::answer::options::in_text(question);
     let question = place_pages(&place_images(question, 1, ImagePlacement::FirstIfNone)?, [images.len()]);
     let record = Record { id: Some(name.to_owned()), question, images, choices, ..Record::default() };
-    Ok(Built { record, notes: Vec::from_iter(loss.map(Note::Lost)), ..Built::default() })
+    Ok(Built { record, ..Built::default() })
 }

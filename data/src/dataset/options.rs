@@ -30,6 +30,8 @@ pub struct OpenOptions {
     pub placement: ImagePlacement,
     /// As `data.template`.
     pub template: String,
+    /// As `data.add_columns`.
+    pub add_columns: bool,
     pub answer_form: AnswerForm,
     /// As `data.answer_lists`.
     pub answer_lists: bool,
@@ -102,6 +104,7 @@ impl From<&DataSection> for OpenOptions {
             },
             placement: section.image_placement,
             template: section.template.clone(),
+            add_columns: section.add_columns,
             answer_form: section.answer_form,
             answer_lists: section.answer_lists,
             image_root: (!section.image_root.is_empty()).then(|| PathBuf::from(&section.image_root)),

@@ -73,6 +73,11 @@ impl<'a> FileReader<'a> {
         self.loader.take_opened()
     }
 
+    /// One of those files, if any lies outside the data's folder.
+    pub fn take_outside(&mut self) -> Option<PathBuf> {
+        self.loader.take_outside()
+    }
+
     /// The columns and nested fields that have no role, if one of them may be taken for the images.
     fn unread(&self) -> Vec<String> {
         let options = self.loader.options;

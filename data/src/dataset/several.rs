@@ -64,6 +64,7 @@ impl Dataset {
         self.notes.extend(notes.map(|note| format!("{name}: {note}")));
         add_new(&mut self.columns, part.columns);
         self.replaced_column = self.replaced_column.take().or(part.replaced_column);
+        self.outside_image = self.outside_image.take().or(part.outside_image);
         self.buffer_bytes = self.buffer_bytes.max(part.buffer_bytes);
     }
 }

@@ -130,7 +130,9 @@ fn case(name: &str) -> PathBuf {
 fn unusual_files_are_as_pillow_with_transformers_has_them() {
     // Pillow leaves a missing row black and rejects a text chunk with a bad checksum.
     // It also rejects a bad pixel checksum, which we cannot distinguish from a missing one.
-    let differ = ["one_row_short.png", "badcrc_ancillary_before.png", "bad_adler.png"];
+    // It clips 16-bit grey, and blanks white on a transparent ground.
+    let differ =
+        ["one_row_short.png", "badcrc_ancillary_before.png", "bad_adler.png", "grey16_high.png", "grey1_trns.png"];
     let mut wrong = Vec::new();
     let mut seen = 0;
     for entry in fs::read_dir(case("")).unwrap() {
@@ -161,4 +163,21 @@ fn unusual_files_are_as_pillow_with_transformers_has_them() {
     }
     assert!(seen > 30, "{seen} {wrong:#?}");
     assert!(wrong.is_empty(), "{seen} {wrong:#?}");
+}
+
+#[test]
+fn no_image_is_lost_to_its_depth_or_its_ground() {
+    let read = |picture: DynamicImage| {
+        let mut png = std::io::Cursor::new(Vec::new());
+        picture.write_to(&mut png, image::ImageFormat::Png).unwrap();
+        Vec::from_iter(decode(png.get_ref(), &Limits::default()).unwrap().pixels().map(|pixel| pixel[0]))
+    };
+    let grey =
+        |samples: [u16; 2]| DynamicImage::ImageLuma16(image::ImageBuffer::from_raw(2, 1, samples.into()).unwrap());
+    assert_eq!(read(grey([2570, 65_535])), [10, 255]);
+    assert_eq!(read(grey([160, 4095])), [10, 255], "a sensor of 12 bits");
+    assert_eq!(read(grey([10, 255])), [10, 255]);
+
+    let drawn = |ink| DynamicImage::ImageLumaA8(image::ImageBuffer::from_raw(2, 1, vec![0, 0, ink, 255]).unwrap());
+    assert_eq!([read(drawn(255)), read(drawn(0))], [[0, 255], [255, 0]]);
 }

@@ -21,7 +21,8 @@ fn groups(kind: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> 
         "preset=digits-grpo",
         "rollout.reward=judge",
         r"judge.prompt={question} {response} \boxed",
-        "vote.extract.whole=true",
+        // The worker never runs this program, and judges every response for it.
+        "vote.extract_command=unused",
         "judge.points=18",
         "judge.max_new_tokens=40",
     ];
@@ -82,7 +83,7 @@ fn only_what_is_rewarded_is_judged() {
         (v1::Purpose::Teach, &[]),
         (v1::Purpose::Train, &["rollout.reward=soft"]),
         // Three tokens are too few for a boxed answer.
-        (v1::Purpose::Train, &["vote.extract.whole=false"]),
+        (v1::Purpose::Train, &["vote.extract_command="]),
     ] {
         for group in groups(kind, &[3, 8], set) {
             assert_eq!(judged(&group), [None; SAMPLES as usize], "{kind:?} {set:?}");

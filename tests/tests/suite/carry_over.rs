@@ -247,3 +247,26 @@ fn a_resume_that_drops_the_hook_says_so() {
     assert!(!resume("2", &[warning, "true"]).contains(warning));
     assert!(resume("3", &[]).contains(warning));
 }
+
+#[test]
+fn a_truncated_response_is_no_answer_as_a_whole() {
+    use quorum_core::types::{Completion, Finish};
+    use quorum_core::vote::{Truncated, VoteRule, answers_after};
+
+    let mut rule = VoteRule::default();
+    rule.extract.whole = true;
+    let respond = |finish| Completion { text: "a red".to_owned(), finish, ..Completion::blank(0) };
+    let answers = answers_after(None, &[respond(Finish::Stop), respond(Finish::Length)], &rule, Truncated::Punish);
+    assert_eq!(Vec::from_iter(answers.iter().map(Option::is_some)), [true, false]);
+}
+
+#[test]
+fn the_command_that_began_a_run_with_jinja_resumes_it() {
+    let home = make_home();
+    let home = home.path();
+    fs::write(home.join("run.toml"), "data.template = '{{ content }} Use a box.'").unwrap();
+    let line = "train --config run.toml --model model --data more.jsonl --out run --continue run.steps=1 \
+                rollout.prompts_per_step=2 rollout.max_new_tokens=4 optim.gradient_batches=1";
+    finish(&home.join("run"), &mut quorum_in(home, line));
+    stdout(&mut quorum_in(home, line));
+}

@@ -169,10 +169,11 @@ fn a_run_that_judges_itself_ends_with_the_same_bits() {
         "rollout.reward=judge",
         r"judge.prompt={question} {response} \boxed",
         "rollout.max_new_tokens=3",
-        "vote.extract.whole=true",
+        r#"vote.extract_command=while read -r line; do echo '{"answers": ["1", "1", "1", "1"]}'; done"#,
         "judge.points=18",
         "judge.samples=2",
         "judge.max_new_tokens=40",
+        "eval.enabled=false",
     ];
     // The tiny model cannot give points.
     survives(

@@ -6,6 +6,7 @@ use crate::prepare::known::find_reviewed_run;
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::fusion::voter;
 use quorum_core::pool::MIN_ROWS;
+use quorum_core::reward::RewardSource;
 use quorum_core::shell;
 use quorum_store::rundir::CONFIG;
 use quorum_store::upgrade::LOADER;
@@ -120,6 +121,13 @@ impl Job<'_> {
         let examined = LOADER.examine(request.config.as_deref(), &request.set);
         let is_default =
             request.config.is_none() && examined.recipe.is_none() && !request.set.iter().any(|set| names_recipe(set));
+
+        // Every other recipe would replace the reward that the user has chosen.
+        if config.rollout.reward != RewardSource::Majority {
+            let seconds = own_time(OPERATIONS_IN_A_DAY).filter(|[_, longest]| *longest >= DAY)?;
+            let text = format!("this run takes {} on this machine's CPUs; {SHORTEN}", about(seconds));
+            return Some(Advice { text, recommendation: None });
+        }
 
         let trains_in_full = config.objective.kind == ObjectiveKind::Grpo && config.train.lora.rank == 0;
         if is_default

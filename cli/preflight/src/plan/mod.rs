@@ -36,15 +36,17 @@ pub use report::{DiskPlan, MemoryPlan, ModelPlan, Plan};
 pub use shapes::{Blocks, Model, Parts, Shapes, Vision};
 pub use text::{in_short, text};
 
-use crate::prepare::RunRequest;
 use crate::prepare::fit::fit;
-use crate::prepare::pixels::{PixelRule, PromptSet, fit_pixels};
+use crate::prepare::pixels::{PromptSet, fit_pixels};
+use crate::prepare::prompts::fit_suffix;
 use crate::prepare::tiles::fit_tiles;
 use crate::prepare::unusual::{Known, unusual};
+use crate::prepare::{RunRequest, check_skipped};
 use quorum_cluster::disk::free;
 use quorum_coordinator::launcher::{Devices, LaunchError};
 use quorum_core::config::{OnTrip, RunConfig, TrainSection};
 use quorum_data::Dataset;
+use quorum_data::dataset::skips_too_many;
 use quorum_model::Processor;
 use std::path::Path;
 use training::training;
@@ -80,11 +82,15 @@ pub(crate) struct LoadedInputs {
 }
 
 impl LoadedInputs {
-    /// Derives a bound on the pixels as a run would, and returns its note.
-    fn fit_pixels(&mut self, fits_images: bool) -> Option<String> {
+    /// Fits the suffix and the images to the data as a run would, and returns the notes.
+    fn fit_prompts(&mut self, request: &RunRequest) -> Vec<String> {
+        let suffix = self.train.as_ref().and_then(|train| fit_suffix(request, &mut self.config, train));
+        suffix.into_iter().chain(self.fit_pixels()).collect()
+    }
+
+    fn fit_pixels(&mut self) -> Option<String> {
         let sets = PromptSet::list(&self.config, self.train.as_ref(), self.test.as_ref());
-        let rule = PixelRule::new(fits_images);
-        fit_pixels(&mut self.config, self.processor.as_mut()?, &sets, rule)
+        fit_pixels(&mut self.config, self.processor.as_mut()?, &sets).note
     }
 }
 
@@ -92,7 +98,11 @@ impl LoadedInputs {
 pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     let mut plan = Plan::default();
     let mut found = mistakes::find(request, setting, &mut plan);
-    plan.notes.extend(found.fit_pixels(request.fits_images));
+    plan.notes.extend(found.fit_prompts(request));
+    for (key, data) in [("data.train", &found.train), ("data.test", &found.test)] {
+        let refusal = data.as_ref().and_then(|data| check_skipped(key, &found.config, data).err());
+        plan.mistakes.extend(refusal.map(|error| error.to_string()));
+    }
     let LoadedInputs { config, processor, train, .. } = &found;
     if let (Some(processor), Some(train)) = (processor, train) {
         plan.prompts = Some(prompts::measure(config, processor, train, setting.sample));
@@ -114,6 +124,14 @@ pub fn plan(request: &RunRequest, setting: Setting) -> Plan {
     if usable > 0 && plan.prompts.as_ref().is_some_and(|p| p.tokens.max == 0) {
         let first = plan.prompts.as_ref().and_then(|p| p.first.first()).map(|f| format!(": {f}")).unwrap_or_default();
         plan.mistakes.push(format!("data.train: none of {usable} rows can be used{first}"));
+    } else if let Some(prompts) = &plan.prompts
+        && skips_too_many(prompts.too_long, prompts.measured, config.data.max_skipped)
+    {
+        plan.mistakes.push(format!(
+            "data.train: {} of {} measured rows are too long; raise rollout.max_prompt_tokens, or go on without them \
+             with --set data.max_skipped=1",
+            prompts.too_long, prompts.measured
+        ));
     }
     let all = test.as_ref().map_or(0, |t| t.len() as u64);
     plan.test_questions = match u64::from(config.eval.questions) {

@@ -6,7 +6,7 @@ use super::lengths::{Followed, Ruler};
 use super::schema;
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_core::reward::RewardSource;
-use quorum_data::dataset::AcceptedSplit;
+use quorum_data::dataset::{AcceptedSplit, NO_LABELLED_FIELD};
 use quorum_data::{DataError, Dataset, Fault, ImageCheck};
 use quorum_model::Checkpoint;
 use quorum_store::opening::{AcceptedData, open_checked, open_within_memory};
@@ -25,6 +25,11 @@ pub(super) fn any_left(key: &str, data: &Dataset) -> Result<(), PrepareError> {
         Some(first) if data.is_empty() => Err(PrepareError::Unfit(format!("{key}: no row can be used; {first}"))),
         _ => Ok(()),
     }
+}
+
+/// Refuses the data of `key` if much of it cannot be used.
+pub fn check_skipped(key: &str, config: &RunConfig, data: &Dataset) -> Result<(), PrepareError> {
+    data.check_skipped(config.data.max_skipped).map_err(|why| PrepareError::Unfit(format!("{key}: {why}")))
 }
 
 /// The training data as a run of this configuration would take it.
@@ -69,6 +74,11 @@ impl RunData {
                 Self { train, test, has_steps: true, test_key: "data.test" }
             }
         })
+    }
+
+    pub fn check_skipped(&self, config: &RunConfig) -> Result<(), PrepareError> {
+        check_skipped("data.train", config, &self.train)?;
+        self.test.iter().try_for_each(|test| check_skipped(self.test_key, config, test))
     }
 
     /// Skips the rows that the model cannot take, and measures none that is `accepted` already. Fails if a data set has
@@ -135,7 +145,7 @@ pub fn open_unlabelled(config: &RunConfig, cell_bytes: u64) -> Result<Dataset, P
 /// Loads the training data and, if evaluation is on, the test data. Reports errors in both together.
 pub(super) fn datasets(config: &RunConfig, check: &ImageCheck) -> Result<(Dataset, Option<Dataset>), PrepareError> {
     let evaluated = config.eval.enabled && !config.data.test.is_empty();
-    match (open_training_data(config, check), evaluated.then(|| open_test_data(config, check)).transpose()) {
+    match (open_training_data(config, check), evaluated.then(|| open_validation_data(config, check)).transpose()) {
         (Ok(train), Ok(test)) => Ok((train, test)),
         (Err(train), Err(test)) => Err(PrepareError::Both(Box::new(train), Box::new(test))),
         (Err(e), _) | (_, Err(e)) => Err(e),
@@ -153,18 +163,10 @@ fn open_training_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset,
     if !config.objective.kind.needs_responses() {
         questions.response_column = "none".to_owned();
     }
-    let mut train = open_checked(&config.data.train, &questions, check).map_err(|e| PrepareError::data(key, e));
-    let has_bad_values = |train: &Dataset| train.skipped_by_kind().contains_key(Fault::BAD_VALUE);
-    if config.rollout.reward == RewardSource::Function && train.as_ref().map_or(true, has_bad_values) {
-        // A function's ground truth may be a structure that Quorum cannot read as a label.
-        questions.answer_column = "none".to_owned();
-        if let Ok(unlabelled) = open_checked(&config.data.train, &questions, check)
-            && train.as_ref().map_or(true, |train| train.len() < unlabelled.len())
-        {
-            train = Ok(unlabelled);
-        }
-    }
-    let mut train = train?;
+    let is_for_function = config.rollout.reward == RewardSource::Function;
+    let open = if is_for_function { open_for_function } else { open_checked };
+    let mut train = open(&config.data.train, &questions, check).map_err(|e| PrepareError::data(key, e))?;
+    check_data_sources(config, &train)?;
     if config.rewards_by_labels() {
         attach_reward_labels(config, &mut train)?;
     }
@@ -180,6 +182,29 @@ fn open_training_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset,
         )));
     }
     Ok(train)
+}
+
+/// A function's ground truth may be a structure that Quorum cannot read as a label. The rows then have none.
+fn open_for_function(source: &str, section: &DataSection, check: &ImageCheck) -> Result<Dataset, DataError> {
+    let labelled = open_checked(source, section, check);
+    if labelled.as_ref().is_ok_and(|data| !data.skipped_by_kind().contains_key(Fault::BAD_VALUE)) {
+        return labelled;
+    }
+    match open_checked(source, &DataSection { answer_column: "none".to_owned(), ..section.clone() }, check) {
+        Ok(unlabelled) if labelled.as_ref().map_or(true, |data| data.len() < unlabelled.len()) => Ok(unlabelled),
+        _ => labelled,
+    }
+}
+
+/// Refuses a `data_source` for which verl has a reward that Quorum lacks.
+fn check_data_sources(config: &RunConfig, train: &Dataset) -> Result<(), PrepareError> {
+    let mut sources = train.records().iter().filter_map(|record| record.data_source.as_deref());
+    match sources.find(|source| !config.rollout.label_reward.can_score(source)) {
+        Some(source) if config.rollout.reward == RewardSource::GroundTruth => Err(PrepareError::Unfit(format!(
+            "data.train: Quorum lacks verl's reward for the data_source `{source}`; give it as --reward FILE.py:FUNCTION"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// `data.answer_column` for training data, which may have no answers.
@@ -224,13 +249,28 @@ pub(super) fn read_audit_labels(config: &RunConfig, train: &Dataset) -> Result<H
 
 /// With a schema, skips the images that have a label for none of its fields. Fails if none remain.
 fn skip_unlabelled(key: &str, images: &mut Dataset) -> Result<(), PrepareError> {
-    images.skip_where(|record| record.answer.is_none().then(|| "none of its fields has a label".to_owned()));
+    images.skip_where(|record| record.answer.is_none().then(|| NO_LABELLED_FIELD.to_owned()));
     any_left(key, images)
 }
 
 /// With a schema, its rows are images, not cells.
 pub fn test_data(config: &RunConfig) -> Result<Dataset, PrepareError> {
-    open_test_data(config, &ImageCheck::Full)
+    open_validation_data(config, &ImageCheck::Full)
+}
+
+/// The test data of a run that trains. It needs no labels if reward functions judge the responses.
+fn open_validation_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset, PrepareError> {
+    if !config.is_judged_by_function() {
+        return open_test_data(config, check);
+    }
+    let answer_column = optional_answer_column(config);
+    let questions = DataSection { answer_column, response_column: "none".to_owned(), ..config.data.clone() };
+    let mut test =
+        open_for_function(&config.data.test, &questions, check).map_err(|e| PrepareError::data("data.test", e))?;
+    if test.is_image_folder() {
+        test.find_labels().map_err(|e| PrepareError::data("data.test", e))?;
+    }
+    Ok(test)
 }
 
 fn open_test_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset, PrepareError> {

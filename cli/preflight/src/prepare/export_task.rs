@@ -31,7 +31,10 @@ pub(super) fn list_resets(request: &RunRequest) -> Vec<String> {
         return Vec::new();
     }
     let given = config::list_given_keys(request.config.as_deref(), &request.set);
-    TASK.iter().filter(|(key, _)| !given.contains(*key)).map(|(key, value)| format!("{key}={value}")).collect()
+    let mut resets = Vec::from(TASK.map(|(key, value)| (key, value.to_owned())));
+    // The template above is not the user's, so it must not drop the suffix.
+    resets.push(("data.suffix", serde_json::json!(asked.data.suffix).to_string()));
+    resets.iter().filter(|(key, _)| !given.contains(*key)).map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 /// Whether the data has a column of questions, which are not all the one that its template fixes.

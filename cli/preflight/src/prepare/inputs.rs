@@ -6,7 +6,8 @@ use super::data::{self, RunData};
 use super::fit::{fit, fit_positions};
 use super::lengths::Ruler;
 use super::model::{CheckedWeights, Hashes, check_weights};
-use super::pixels::{PixelRule, PromptSet, fit_pixels};
+use super::pixels::{PromptSet, fit_pixels};
+use super::prompts::fit_suffix;
 use super::request::RunRequest;
 use super::resume::Stored;
 use super::thought::fit_thought;
@@ -54,12 +55,21 @@ pub(super) fn open_inputs(
     let accepted = stored.and_then(|stored| stored.read_accepted_rows(&config));
     let image_check = accepted.as_ref().map_or(ImageCheck::Full, AcceptedData::to_image_check);
     let mut data = RunData::open(&config, sample_only, &image_check)?;
+    let mut do_all_fit = false;
     if !is_resumed {
+        input_notes.extend(fit_suffix(request, &mut config, &data.train));
         let sets = PromptSet::list(&config, Some(&data.train), data.test.as_ref());
-        let pixel_rule = PixelRule::new(request.fits_images);
-        input_notes.extend(fit_pixels(&mut config, &mut checkpoint.processor, &sets, pixel_rule));
+        let fitted = fit_pixels(&mut config, &mut checkpoint.processor, &sets);
+        input_notes.extend(fitted.note);
+        do_all_fit = fitted.do_all_fit;
     }
-    data.keep_usable(&config, &Ruler::new(&config, &checkpoint.processor), accepted.as_ref())?;
+    if !do_all_fit {
+        data.keep_usable(&config, &Ruler::new(&config, &checkpoint.processor), accepted.as_ref())?;
+    }
+    // A voter may be unable to take some rows, which the others answer.
+    if !is_resumed && !sample_only.is_some_and(SampleOnly::votes) {
+        data.check_skipped(&config)?;
+    }
     let RunData { train, mut test, .. } = data;
     if checkpoint.processor.is_contrastive()
         && let Some(questions) = &mut test
@@ -123,8 +133,13 @@ pub(super) fn open_inputs(
 /// Training does not depend on those labels, so a fault in them is only a warning.
 fn attach_row_details(inputs: &mut RunInputs) -> Result<Option<String>, PrepareError> {
     if inputs.config.rollout.reward == RewardSource::Function {
-        let rows = inputs.train().read_source_rows(&data::optional_answer_column(&inputs.config));
+        let labels = data::optional_answer_column(&inputs.config);
+        let rows = inputs.train().read_source_rows(&labels);
         inputs.source_rows = rows.map_err(|error| PrepareError::data("data.train", error))?;
+        if let Some(test) = inputs.test().filter(|_| inputs.config.validates_by_function()) {
+            let rows = test.read_source_rows(&labels);
+            inputs.test_source_rows = rows.map_err(|error| PrepareError::data("data.test", error))?;
+        }
     }
     match data::read_audit_labels(&inputs.config, inputs.train()) {
         Ok(labels) => inputs.audit_labels = labels,

@@ -17,7 +17,7 @@ pub mod lengths;
 mod model;
 pub(crate) mod notes;
 pub mod pixels;
-pub(crate) mod prompts;
+pub mod prompts;
 mod request;
 pub mod resume;
 pub mod row_texts;
@@ -31,7 +31,9 @@ pub(crate) mod tiles;
 pub mod unusual;
 pub(crate) mod user_files;
 
-pub use data::{open_unlabelled, rows_file, test_data, training_data, unlabelled_data, usable_training_data};
+pub use data::{
+    check_skipped, open_unlabelled, rows_file, test_data, training_data, unlabelled_data, usable_training_data,
+};
 pub use model::Hashes;
 pub use notes::{BIASED, is_biased};
 pub use quorum_corrections::{field_table, known, labels_file, matching, stored_run};

@@ -1,12 +1,12 @@
-//! Derives `data.max_pixels` from the limit on a prompt's length. Qwen's processors keep over 12 million pixels, which
-//! makes a phone's photograph many times longer than that limit.
+//! Derives `data.max_pixels` or `data.max_tiles` from the limit on a prompt's length. Qwen's processors keep over 12
+//! million pixels, which makes a phone's photograph many times longer than that limit.
 
-use super::lengths::{Followed, Ruler};
-use quorum_core::config::RunConfig;
-use quorum_data::Dataset;
+use super::lengths::{Followed, Length, Ruler};
+use quorum_core::config::{DataSection, RunConfig};
+use quorum_data::{Dataset, Record};
 use quorum_model::Processor;
 
-/// The ledger's key for the `data.max_pixels` that was asked for, in a run that derived another.
+/// A run that has derived either bound has this key in its ledger.
 pub(super) const REQUESTED_PIXELS: &str = "requested_max_pixels";
 /// One part in this many of the limit stays free, for the longer questions that the trained model will be asked.
 const SPARE_PARTS: usize = 8;
@@ -15,20 +15,8 @@ const OUTLIER_ROWS: usize = 20;
 /// An image gets a multiple of this many tokens, so that similar data gets the same bound.
 const TOKEN_STEP: usize = 64;
 
-/// When a bound is derived.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PixelRule {
-    /// Only if a data set has no row that fits.
-    AsLastResort,
-    /// As soon as it saves some rows, as with `--device auto`.
-    ForAnyRow,
-}
-
-impl PixelRule {
-    pub fn new(fits_images: bool) -> Self {
-        if fits_images { Self::ForAnyRow } else { Self::AsLastResort }
-    }
-}
+/// The bounds on tiles that are tried, the largest first.
+const TILES: [u32; 7] = [16, 12, 9, 6, 4, 2, 1];
 
 /// A data set, and what follows its prompts.
 #[derive(Clone, Copy)]
@@ -46,91 +34,153 @@ impl<'a> PromptSet<'a> {
     }
 }
 
-/// The tokens that each image of a row may have.
-struct Allowance {
-    tokens: usize,
-    /// Whether the row is too long as it is.
+/// What [`fit_pixels`] has found.
+#[derive(Default)]
+pub struct FittedImages {
+    /// Set if a bound was derived.
+    pub note: Option<String>,
+    /// Whether every row was measured, and fits as it is.
+    pub do_all_fit: bool,
+}
+
+struct MeasuredRow<'a> {
+    record: &'a Record,
+    followed: Followed,
+    length: Length,
     is_too_long: bool,
 }
 
-/// Gives `config` and `processor` a bound under which the rows fit, if they have none and `rule` calls for one. Returns
-/// a note if so.
-pub fn fit_pixels(
-    config: &mut RunConfig,
-    processor: &mut Processor,
-    sets: &[PromptSet],
-    rule: PixelRule,
-) -> Option<String> {
-    let images = processor.image_processor().filter(|images| images.splits().is_none())?;
-    if config.data.max_pixels > 0 {
-        return None;
-    }
-    let ruler = Ruler::new(config, processor);
-    if rule == PixelRule::AsLastResort && sets.iter().all(|set| has_usable_row(&ruler, set)) {
-        return None;
-    }
+/// The tokens that each image of a row may have.
+#[derive(Clone, Copy)]
+struct Allowance {
+    /// With room to spare, and at the very most.
+    tokens: usize,
+    most: usize,
+    /// What it has now.
+    now: usize,
+    is_too_long: bool,
+}
 
-    let allowances: Vec<Allowance> = sets.iter().flat_map(|set| list_allowances(&ruler, set)).collect();
-    let tokens = choose_image_tokens(allowances)?;
-    let pixels = tokens * (images.patch_size * images.merge_size).pow(2);
-    if !(images.min_pixels..images.max_pixels).contains(&pixels) {
-        return None;
+/// Gives `config` and `processor` a bound on the images, if they have none and it saves rows.
+pub fn fit_pixels(config: &mut RunConfig, processor: &mut Processor, sets: &[PromptSet]) -> FittedImages {
+    let has_tiles = match processor.image_processor().map(|images| images.splits()) {
+        Some(None) if config.data.max_pixels == 0 => false,
+        Some(Some(true)) if config.data.max_tiles == 0 => true,
+        _ => return FittedImages::default(),
+    };
+    let ruler = Ruler::new(config, processor);
+    let rows = Vec::from_iter(sets.iter().flat_map(|set| measure_rows(&ruler, set)));
+    if !rows.iter().any(|row| row.is_too_long) {
+        return FittedImages {
+            note: None,
+            do_all_fit: rows.len() == sets.iter().map(|set| set.data.len()).sum::<usize>(),
+        };
     }
 
     let mut data = config.data.clone();
-    data.max_pixels = pixels as u64;
-    *processor = processor.clone().with_bounds(&data).ok()?;
+    let change = if has_tiles {
+        choose_tiles(config, processor, &rows).map(|tiles| {
+            data.max_tiles = tiles;
+            (format!("images are split into at most {tiles} tiles"), "data.max_tiles")
+        })
+    } else {
+        choose_pixels(&ruler, processor, &rows).map(|pixels| {
+            data.max_pixels = pixels as u64;
+            (format!("images are scaled down to at most {pixels} pixels"), "data.max_pixels")
+        })
+    };
+    let Some(((change, key), bounded)) = change.zip(processor.clone().with_bounds(&data).ok()) else {
+        return FittedImages::default();
+    };
+    *processor = bounded;
     config.data = data;
-    Some(format!(
-        "images are scaled down to at most {pixels} pixels ({tokens} tokens), so that prompts are not too long \
-         (data.max_pixels; for more detail, raise rollout.max_prompt_tokens)"
-    ))
+    let note =
+        format!("{change}, so that prompts are not too long ({key}; for more detail, raise rollout.max_prompt_tokens)");
+    FittedImages { note: Some(note), do_all_fit: false }
 }
 
-fn has_usable_row(ruler: &Ruler, set: &PromptSet) -> bool {
-    let mut lengths = set.data.records().iter().filter_map(|record| ruler.length(record, set.followed).ok());
-    set.data.is_empty() || lengths.any(|length| ruler.too_long(&length).is_none())
-}
-
-/// One allowance for each row that has images, and a text that leaves room for them.
-fn list_allowances(ruler: &Ruler, set: &PromptSet) -> Vec<Allowance> {
+/// The rows that can be measured.
+fn measure_rows<'a>(ruler: &Ruler, set: &PromptSet<'a>) -> Vec<MeasuredRow<'a>> {
     let all: Vec<usize> = (0..set.data.len()).collect();
-    let mut allowances = Vec::new();
+    let mut rows = Vec::new();
     for (record, length) in set.data.records().iter().zip(ruler.lengths(set.data, &all, set.followed)) {
         let Ok(length) = length else { continue };
-        let limit = ruler.limit_prompt(length.response);
-        let text = length.prompt.tokens - length.prompt.image_tokens;
-        let room = (limit - limit / SPARE_PARTS).saturating_sub(text);
-        if let Some(tokens) = room.checked_div(record.images.len()).filter(|&tokens| tokens > 0) {
-            allowances.push(Allowance { tokens, is_too_long: ruler.too_long(&length).is_some() });
-        }
+        let is_too_long = ruler.too_long(&length).is_some();
+        rows.push(MeasuredRow { record, followed: set.followed, length, is_too_long });
     }
-    allowances
+    rows
 }
 
-/// The tokens of an image that nearly all rows have room for. `None` if that bound would save no row.
+/// The most tiles with which nearly all rows fit that fit with one. `None` if that bound would save no row.
+fn choose_tiles(config: &RunConfig, processor: &Processor, rows: &[MeasuredRow]) -> Option<u32> {
+    let too_long = Vec::from_iter(rows.iter().filter(|row| row.is_too_long));
+    let count_saved = |max_tiles: u32| {
+        let data = DataSection { max_tiles, ..config.data.clone() };
+        let Ok(bounded) = processor.clone().with_bounds(&data) else { return 0 };
+        let ruler = Ruler::new(config, &bounded);
+        let fits =
+            |row: &&MeasuredRow| ruler.length(row.record, row.followed).is_ok_and(|l| ruler.too_long(&l).is_none());
+        quorum_core::parallel::each(&too_long, fits, || false).into_iter().filter(|fits| *fits).count()
+    };
+    let wanted = count_saved(1).saturating_sub(rows.len() / OUTLIER_ROWS).max(1);
+    TILES.into_iter().find(|&tiles| count_saved(tiles) >= wanted)
+}
+
+fn choose_pixels(ruler: &Ruler, processor: &Processor, rows: &[MeasuredRow]) -> Option<usize> {
+    let images = processor.image_processor()?;
+    let tokens = choose_image_tokens(rows.iter().filter_map(|row| measure_allowance(ruler, row)).collect())?;
+    let pixels = tokens * (images.patch_size * images.merge_size).pow(2);
+    (images.min_pixels..images.max_pixels).contains(&pixels).then_some(pixels)
+}
+
+/// `None` unless the row has images, and a text that leaves room for them.
+fn measure_allowance(ruler: &Ruler, row: &MeasuredRow) -> Option<Allowance> {
+    let limit = ruler.limit_prompt(row.length.response);
+    let prompt = row.length.prompt;
+    let text = prompt.tokens - prompt.image_tokens;
+    let images = row.record.images.len();
+    let tokens = (limit - limit / SPARE_PARTS).saturating_sub(text).checked_div(images).filter(|&tokens| tokens > 0)?;
+    let most = (limit - text) / images;
+    Some(Allowance { tokens, most, now: prompt.image_tokens / images, is_too_long: row.is_too_long })
+}
+
+/// The tokens of an image that nearly all rows have room for, or all if that costs the others nothing. `None` if that
+/// bound would save no row.
 fn choose_image_tokens(mut allowances: Vec<Allowance>) -> Option<usize> {
+    let round = |tokens: usize| if tokens < TOKEN_STEP { tokens } else { tokens - tokens % TOKEN_STEP };
     allowances.sort_by_key(|allowance| allowance.tokens);
-    let covered = &allowances[allowances.len() / OUTLIER_ROWS..];
-    let tokens = covered.first()?.tokens;
-    let rounded = if tokens < TOKEN_STEP { tokens } else { tokens - tokens % TOKEN_STEP };
-    covered.iter().any(|allowance| allowance.is_too_long).then_some(rounded)
+    let for_all = round(allowances.iter().find(|allowance| allowance.is_too_long)?.tokens);
+    let usual = &allowances[allowances.len() / OUTLIER_ROWS..];
+    let for_most = round(usual.first()?.tokens);
+    let is_free = usual.iter().all(|allowance| allowance.now <= for_all);
+    let tokens = if is_free { for_all } else { for_most.max(for_all) };
+    allowances.iter().any(|allowance| allowance.is_too_long && allowance.most >= tokens).then_some(tokens)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn choose(rows: &[(usize, usize, bool)]) -> Option<usize> {
-        let repeat = |&(count, tokens, is_too_long)| (0..count).map(move |_| Allowance { tokens, is_too_long });
+    /// Each entry has a number of rows, the room for each of their images, and its tokens.
+    fn choose(rows: &[[usize; 3]]) -> Option<usize> {
+        let repeat = |&[count, tokens, now]: &[usize; 3]| {
+            vec![Allowance { tokens, most: tokens * 8 / 7, now, is_too_long: now > tokens * 8 / 7 }; count]
+        };
         choose_image_tokens(rows.iter().flat_map(repeat).collect())
     }
 
     #[test]
+    fn a_single_large_image_is_shrunk_and_so_are_many() {
+        assert_eq!(choose(&[[1, 1750, 15_000], [99, 1760, 1000]]), Some(1728));
+        assert_eq!(choose(&[[19, 1750, 15_000], [1, 1750, 4]]), Some(1728));
+        assert_eq!(choose(&[[20, 1750, 1000]]), None);
+    }
+
+    #[test]
     fn a_few_crowded_rows_do_not_shrink_all_images() {
-        assert_eq!(choose(&[(98, 1750, true), (2, 200, true)]), Some(1728));
-        assert_eq!(choose(&[(50, 1750, false), (50, 200, true)]), Some(192));
-        assert_eq!(choose(&[(98, 1750, false), (2, 200, true)]), None);
-        assert_eq!(choose(&[]), None);
+        assert_eq!(choose(&[[98, 1750, 15_000], [2, 200, 1000]]), Some(1728));
+        assert_eq!(choose(&[[50, 1750, 1000], [50, 200, 1000]]), Some(192));
+        assert_eq!(choose(&[[98, 1750, 1000], [2, 200, 1000]]), None);
+        assert_eq!(choose(&[[98, 1750, 100], [2, 200, 1000]]), Some(192));
     }
 }

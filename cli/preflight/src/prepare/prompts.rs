@@ -2,10 +2,13 @@
 
 use super::lengths::make_turns;
 use super::request::RunRequest;
-use quorum_core::config::RunConfig;
+use super::sample::some;
+use quorum_core::answer::asks_for_format;
+use quorum_core::config::{self, RunConfig};
+use quorum_core::reward::RewardSource;
 use quorum_core::{Task, TaskKind};
-use quorum_data::Dataset;
 use quorum_data::template::Template;
+use quorum_data::{Dataset, Record};
 use quorum_votes::inputs::RunInputs;
 
 /// Characters that are shown of each end of a long prompt.
@@ -28,6 +31,30 @@ const SIGNS: [&str; 15] = [
     "####",
     "step by step",
 ];
+
+/// Rows that are looked at, evenly spaced over the data.
+const SAMPLE: usize = 200;
+/// The suffix is dropped if one row in this many asks for a format. Fewer may just speak of one.
+const ASKING_ROWS: usize = 10;
+
+/// A reward function reads the format that its prompts ask for, so these do not get the default suffix. Returns a note
+/// either way.
+pub fn fit_suffix(request: &RunRequest, config: &mut RunConfig, train: &Dataset) -> Option<String> {
+    let is_default = || !config::list_given_keys(request.config.as_deref(), &request.set).contains("data.suffix");
+    let suffix = quorum_data::prompt("", &config.data.suffix);
+    if config.rollout.reward != RewardSource::Function || suffix.is_empty() || train.is_empty() || !is_default() {
+        return None;
+    }
+    let asks = |record: &&Record| {
+        asks_for_format(&record.question) || asks_for_format(record.system.as_ref().unwrap_or(&config.template.system))
+    };
+    if ASKING_ROWS * some(train, SAMPLE).filter(asks).count() < train.len().min(SAMPLE) {
+        let suffix = suffix.trim();
+        return Some(format!("Quorum adds \"{suffix}\" to each prompt; to add nothing, set data.suffix = \"\""));
+    }
+    config.data.suffix.clear();
+    Some("the prompts ask for a format of their own, so Quorum adds no instruction (data.suffix)".to_owned())
+}
 
 /// Refuses a template that replaces the data's questions, if it reads as an addition to them.
 pub(crate) fn check_template(request: &RunRequest, config: &RunConfig, data: &Dataset) -> Result<(), String> {

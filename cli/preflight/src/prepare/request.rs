@@ -28,8 +28,6 @@ pub struct RunRequest {
     pub insecure: bool,
     /// Whether the template is the text of `--question`, which is meant to replace the data's questions.
     pub has_fixed_question: bool,
-    /// Whether an unset `data.max_pixels` is derived as soon as some rows are too long, as with `--device auto`.
-    pub fits_images: bool,
 }
 
 /// Loads the resumed run's configuration, or the defaults and the file, then applies `--set`.
@@ -69,7 +67,8 @@ pub fn configuration(request: &RunRequest) -> Result<RunConfig, PrepareError> {
 fn list_kept_settings(stored: &Path, request: &RunRequest) -> Vec<String> {
     let Ok(then) = LOADER.load_resolved(stored, &[]) else { return Vec::new() };
     let given = config::list_given_keys(request.config.as_deref(), &request.set);
-    upgrade::list_kept_settings(&then, &given)
+    let now = LOADER.examine(request.config.as_deref(), &request.set).config;
+    upgrade::list_kept_settings(&then, &now, &given)
 }
 
 /// Fills in the run directory and makes paths absolute. Hub names are unchanged.

@@ -209,6 +209,9 @@ pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<
     }
     if stored.meta.get(REQUESTED_PIXELS) == Some(&now.data.max_pixels.to_string()) {
         now.data.max_pixels = then.data.max_pixels;
+        if now.data.max_tiles == 0 && then.data.max_pixels == 0 {
+            now.data.max_tiles = then.data.max_tiles;
+        }
     }
     let positions = stored.meta.get("positions").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX);
     let requested_limit = fit_positions(now.clone(), positions).0.rollout.max_new_tokens;

@@ -92,11 +92,12 @@ pub async fn prepare_checked(
     user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
 
     let requested_pixels = config.data.max_pixels;
+    let requested_tiles = config.data.max_tiles;
     let OpenedInputs { mut inputs, hashes, has_accepted_rows, input_notes, unusual_settings } =
         open_inputs(config, stored.as_ref(), sample_only, request)?;
     inputs.has_derived_pixels = match &stored {
         Some(stored) => stored.has_meta(REQUESTED_PIXELS),
-        None => inputs.config.data.max_pixels != requested_pixels,
+        None => inputs.config.data.max_pixels != requested_pixels || inputs.config.data.max_tiles != requested_tiles,
     };
     if trains && !is_resumed {
         prompts::check_template(request, &inputs.config, inputs.train()).map_err(PrepareError::Unfit)?;

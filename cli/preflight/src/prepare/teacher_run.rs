@@ -181,8 +181,10 @@ fn own(inputs: &RunInputs, row: u64, teacher_answer: &TeacherAnswer) -> Option<T
     let label = inputs.training_record(row).and_then(|record| Some(grader.resolve_label(record.answer.as_ref()?)));
     let label = label.as_deref();
     let responses = blanks(config, TaskKind::Teach, vote.pool());
-    let amounts =
-        teacher_rewards(config, &Due { step: 0, row, responses: &responses, vote: &vote, taught: None, label });
+    let amounts = teacher_rewards(
+        config,
+        &Due { source: None, step: 0, row, responses: &responses, vote: &vote, taught: None, label },
+    );
     let most = amounts.iter().copied().fold(0.0, f32::max);
     let best = most > 0.0 && amounts.get(response.sample as usize) == Some(&most);
     let tokens = inputs.own_tokens(response)?;

@@ -1,7 +1,7 @@
 //! Takes the `KEY=VALUE` arguments of a launch script for EasyR1 or verl, by giving them their flags.
 
 use clap::Command;
-use quorum_core::config::BARE_OVERRIDES;
+use quorum_core::config::is_trl_key;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -14,7 +14,6 @@ pub(super) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>)
     let mut words = Vec::from_iter(line.next());
     let mut command = None;
     let mut is_value = false;
-    let mut is_marked = false;
     for word in line {
         let text = word.to_str().filter(|_| !is_value).unwrap_or_default();
         is_value = text.strip_prefix("--").is_some_and(|flag| takes_value(cli, flag));
@@ -24,9 +23,6 @@ pub(super) fn add_flags(cli: &Command, line: impl IntoIterator<Item = OsString>)
         } else if text.starts_with("config=") {
             words.push(format!("--{text}").into());
         } else {
-            if !std::mem::replace(&mut is_marked, true) {
-                words.push(format!("--set={BARE_OVERRIDES}").into());
-            }
             words.push(format!("--set={text}").into());
         }
     }
@@ -59,7 +55,9 @@ fn takes_value(command: &Command, flag: &str) -> bool {
 fn is_override(word: &str) -> bool {
     let Some((key, _)) = word.trim_start_matches('+').split_once('=') else { return false };
     let is_name = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    (key == "config" || key.contains('.')) && key.split('.').all(is_name) && !Path::new(word).exists()
+    (key == "config" || key.contains('.') || is_trl_key(key))
+        && key.split('.').all(is_name)
+        && !Path::new(word).exists()
 }
 
 #[cfg(test)]
@@ -76,7 +74,7 @@ mod tests {
         };
         assert_eq!(
             rewrite("quorum train config=a.yaml --set run.seed=2 --int8 +a.b=c d.e=f year=2026/d.csv"),
-            "quorum train --config=a.yaml --set run.seed=2 --int8 --set=overrides=bare --set=+a.b=c --set=d.e=f year=2026/d.csv"
+            "quorum train --config=a.yaml --set run.seed=2 --int8 --set=+a.b=c --set=d.e=f year=2026/d.csv"
         );
         assert_eq!(rewrite("quorum train --config-path=c --config-name=ppo_trainer.yaml"), "quorum train");
         assert_eq!(rewrite("quorum train --config-name=mine --config-path=c"), "quorum train --config=c/mine.yaml");

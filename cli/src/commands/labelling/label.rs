@@ -23,7 +23,7 @@ use quorum_data::{DataError, Dataset};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::labels_file::run_beside;
 use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
-use quorum_preflight::prepare::{PrepareError, configuration, file_of, known, open_unlabelled, schema};
+use quorum_preflight::prepare::{PrepareError, check_skipped, configuration, file_of, known, open_unlabelled, schema};
 use quorum_store::ledger::Write;
 use quorum_store::record::voters;
 use quorum_votes::inputs::{Model, RunInputs};
@@ -157,6 +157,7 @@ impl LabelJob {
         }
         config.data.render_on_demand |= voters.has_file();
         let data = read_data(&mut config, &voters)?;
+        check_skipped("data.train", &config, &data)?;
         let data_notes = describe_data(Some(&data), None);
         let choice_notes = describe_choices(&config.data);
         for note in data_notes.iter().chain(&choice_notes) {

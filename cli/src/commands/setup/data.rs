@@ -16,7 +16,8 @@ use quorum_model::{Checkpoint, Processor};
 use quorum_output::print::show;
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler, make_turns};
-use quorum_preflight::prepare::pixels::{PixelRule, PromptSet, fit_pixels};
+use quorum_preflight::prepare::pixels::{PromptSet, fit_pixels};
+use quorum_preflight::prepare::prompts::fit_suffix;
 use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
 use quorum_preflight::prepare::{test_data, training_data};
 use quorum_store::record::images;
@@ -80,8 +81,9 @@ pub(crate) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
 
     let limit = if options.limit == 0 { usize::MAX } else { options.limit };
     let schema = Schema::from_section(&config.data);
+    let mut notes = Vec::from_iter(train.as_ref().and_then(|train| fit_suffix(&run.request(), &mut config, train)));
     let prompts = PromptSet::list(&config, train.as_ref(), test.as_ref());
-    let mut notes = Vec::from_iter(fit_pixels(&mut config, &mut processor, &prompts, PixelRule::AsLastResort));
+    notes.extend(fit_pixels(&mut config, &mut processor, &prompts).note);
     let sets = [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)];
     for (set, data, followed) in sets {
         let Some(data) = data else { continue };

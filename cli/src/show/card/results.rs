@@ -26,6 +26,16 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
         }
         return;
     };
+    if let (Some(base), Some(own)) = (before.reward, after.reward) {
+        let rows = TestRows { count: after.n, trained_on: facts.trained_test_rows };
+        let _ = writeln!(
+            out,
+            "On {rows}, the reward functions score greedy responses {own}, and the base model's {base}.\n"
+        );
+    }
+    if !before.has_accuracy() && !after.has_accuracy() {
+        return;
+    }
     let _ = writeln!(
         out,
         "Accuracy in % on {}, with 95 % intervals over rows, paired for the change. One run with seed {}; other \

@@ -176,7 +176,7 @@ fn interleave_images(text: &str, image_urls: Vec<Vec<String>>) -> Vec<Value> {
     let mut image_urls = image_urls.into_iter();
     for piece in text.split(IMAGE_PLACEHOLDER) {
         if !piece.trim().is_empty() {
-            parts.push(json!({"type": "text", "text": piece}));
+            parts.push(json!({"type": "text", "text": quorum_core::text::restore_mentions(piece)}));
         }
         for url in image_urls.next().unwrap_or_default() {
             parts.push(json!({"type": "image_url", "image_url": {"url": url}}));

@@ -13,7 +13,7 @@ use quorum_data::Record;
 use quorum_model::Checkpoint;
 use quorum_preflight::prepare::fit::fit_positions;
 use quorum_preflight::prepare::lengths::{Followed, Ruler};
-use quorum_preflight::prepare::pixels::{PixelRule, PromptSet, fit_pixels};
+use quorum_preflight::prepare::pixels::{PromptSet, fit_pixels};
 use quorum_preflight::prepare::rows_file;
 use quorum_votes::ballot::Ballots;
 use quorum_votes::choices::caption_tokens;
@@ -33,7 +33,9 @@ impl LocalVoter {
     ) -> anyhow::Result<Ballots> {
         if turn.inputs.has_derived_pixels && !self.voter.is_start {
             // Another model makes another number of tokens of the same pixels, so its run derives its own bound.
-            config.data.max_pixels = 0;
+            if std::mem::take(&mut config.data.max_pixels) == 0 {
+                config.data.max_tiles = 0;
+            }
         }
         let kind = self.choose_run_kind(turn, records, &config);
         align_leases_with_images(&mut config, turn.inputs, kind);
@@ -74,7 +76,7 @@ impl LocalVoter {
         data.retain(|record| rows.contains(&record.row));
 
         let sets = [PromptSet { data: &data, followed: Followed::Evaluated }];
-        fit_pixels(&mut config, &mut processor, &sets, PixelRule::AsLastResort);
+        fit_pixels(&mut config, &mut processor, &sets);
 
         // Both calls remove the rows that do not fit the model.
         Ruler::new(&config, &processor).narrow(&mut data, Followed::Evaluated);

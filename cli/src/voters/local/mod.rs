@@ -36,7 +36,7 @@ impl LocalVoter {
             return Ok((Ballots::new(), key));
         }
         if self.is_contrastive {
-            captions::announce_options(name, turn.inputs, &records);
+            captions::announce_options(name, turn.inputs, &records)?;
         }
 
         let proposals = self.collect_proposals(turn, &records)?;
@@ -44,7 +44,7 @@ impl LocalVoter {
         if proposed.len() > 1 {
             let answers = count(proposed.len() as u64, "answer");
             notify(&format!("{name} chooses among the {answers} that the others proposed"));
-            captions::announce(name, &config, &proposed);
+            captions::announce(name, &config, &proposed)?;
             key.proposals = Some(digest(&proposed));
             config.data.choices = proposed;
             records.retain(|record| !self.needs_proposals(turn, record) || has_own_proposal(turn, &proposals, record));

@@ -67,7 +67,7 @@ impl LocalVoter {
         if is_contrastive {
             for list in captions::collect_answer_lists(config) {
                 caption_bytes += count_caption_bytes(&list, &config.teacher.caption, processor).with_context(flag)?;
-                captions::announce(&voter.name, config, &list);
+                captions::announce(&voter.name, config, &list)?;
             }
         }
 

@@ -182,7 +182,15 @@ mod tests {
         let good_step = checks.iter().rfind(|check| check.lost < 8).map_or(0, |check| check.step);
         let to_gains = |change: f64| {
             let gain = Gain { change, interval: [change - 0.03, change + 0.03] };
-            Gains { greedy: gain, mean: gain, mean_cool: gain, vote: gain, valid: None, where_valid: None }
+            Gains {
+                greedy: gain,
+                mean: gain,
+                mean_cool: gain,
+                vote: gain,
+                valid: None,
+                where_valid: None,
+                reward: None,
+            }
         };
         Findings {
             dir: "run".into(),

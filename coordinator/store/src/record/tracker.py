@@ -20,7 +20,7 @@ import threading
 import time
 import traceback
 import zlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Any, NoReturn
 
@@ -151,6 +151,45 @@ class Follower:
             if name not in ("step", "version") and type(value) in (int, float):
                 row.figures[f"{self.section}/{name}"] = value
         return row
+
+
+class AbandonedStepsError(Exception):
+    """The run has trained a step again, with another result than the tracker holds."""
+
+
+class Attempts:
+    """A tracker keeps what it was sent. So once steps are abandoned, as by `rewind`, the run is logged as a new one."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        state = load_state(path)
+        self.number: int = state.get("number", 1)
+        self.checksums: dict[str, int] = state.get("checksums", {})
+
+    def name_run(self, run: Run) -> Run:
+        if self.number == 1:
+            return run
+        return replace(run, id=f"{run.id}-r{self.number}", name=f"{run.name} ({self.number})")
+
+    def remember(self, rows: list[Row]) -> None:
+        """Call it before the rows are sent."""
+        known = len(self.checksums)
+        for row in rows:
+            if row.section != "train":
+                continue
+            checksum = zlib.crc32(json.dumps(row.figures, sort_keys=True).encode())
+            if self.checksums.setdefault(str(row.step), checksum) != checksum:
+                raise AbandonedStepsError(f"step {row.step} was trained again")
+        if len(self.checksums) > known:
+            self.save()
+
+    def begin_next(self) -> None:
+        self.number += 1
+        self.checksums = {}
+        self.save()
+
+    def save(self) -> None:
+        save_state(self.path, {"number": self.number, "checksums": self.checksums})
 
 
 class Lifeline:
@@ -318,13 +357,19 @@ class Wandb:
 
     def is_transient(self, error: Exception) -> bool:
         # An open session retries by itself, so its errors are final.
-        return self.session is None and isinstance(error, (self.wandb.errors.CommError, TimeoutError))
+        is_refused = re.search(r"\b40[13]\b|permission denied|forbidden", str(error), re.IGNORECASE) is not None
+        is_outage = isinstance(error, (self.wandb.errors.CommError, TimeoutError)) and not is_refused
+        return self.session is None and is_outage
 
     def connect(self) -> None:
+        # After a failed attempt, the client's service still holds the run's id.
+        self.wandb.teardown()
         self.session = self.open_session()
         self.session.define_metric("step", hidden=True)
         self.session.define_metric("last_step/*", hidden=True)
         state = load_state(self.state_path)
+        if state.get("id", self.run.id) != self.run.id:
+            state = {}
         self.closed_folders = state.get("folders", [])
         if self.session.offline:
             self.remove_unclosed_folders()
@@ -393,11 +438,11 @@ class Wandb:
         # This waits for the client's service process, which writes the folder.
         self.wandb.teardown()
         steps = {section: sorted(held) for section, held in self.held.items()}
-        state = {"folders": [*self.closed_folders, folder.name], "rows": self.next_row, "steps": steps}
+        state = {"id": self.run.id, "folders": [*self.closed_folders, folder.name], "rows": self.next_row, "steps": steps}
         save_state(self.state_path, state)
 
 
-def log_until_end(tracker: Mlflow | Wandb, followers: list[Follower], lifeline: Lifeline) -> bool:
+def log_until_end(tracker: Mlflow | Wandb, followers: list[Follower], attempts: Attempts, lifeline: Lifeline) -> bool:
     """Logs new lines until the run has ended. Returns whether there was time for all of them."""
     while not lifeline.ended_longer_ago_than(CATCH_UP_SECONDS):
         # Read before the files, so that no line can follow the last look at them.
@@ -406,6 +451,7 @@ def log_until_end(tracker: Mlflow | Wandb, followers: list[Follower], lifeline: 
         for follower in followers:
             rows = follower.peek()
             if rows:
+                attempts.remember(rows)
                 tracker.log(rows)
                 is_idle = False
             follower.advance()
@@ -416,14 +462,14 @@ def log_until_end(tracker: Mlflow | Wandb, followers: list[Follower], lifeline: 
     return False
 
 
-def report(tracker: Mlflow | Wandb, run: Run, lifeline: Lifeline) -> bool:
+def report(tracker: Mlflow | Wandb, run: Run, attempts: Attempts, lifeline: Lifeline) -> bool:
     """Logs the whole run, and connects again after transient errors. Returns whether every line was logged."""
     followers = [Follower(section, run.directory / name) for section, name in FILES.items()]
     pause = POLL_SECONDS
     while True:
         try:
             tracker.connect()
-            is_complete = log_until_end(tracker, followers, lifeline)
+            is_complete = log_until_end(tracker, followers, attempts, lifeline)
             tracker.close(lifeline.outcome)
             return is_complete
         except Exception as error:
@@ -437,6 +483,19 @@ def report(tracker: Mlflow | Wandb, run: Run, lifeline: Lifeline) -> bool:
         else:
             lifeline.ended.wait(pause)
         pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
+
+
+def report_attempts(name: str, run: Run, lifeline: Lifeline) -> bool:
+    """Logs the run, and again as a new one whenever steps were abandoned. Returns whether every line was logged."""
+    attempts = Attempts(run.directory / "logs" / f"{name}-attempts.json")
+    while True:
+        tracker = Wandb(attempts.name_run(run)) if name == "wandb" else Mlflow(attempts.name_run(run))
+        try:
+            return report(tracker, run, attempts, lifeline)
+        except AbandonedStepsError as error:
+            attempts.begin_next()
+            note(f"{error}, so the run goes on as {attempts.name_run(run).name}")
+            tracker.close("stopped")
 
 
 def wait_for_lock(path: Path) -> None:
@@ -478,8 +537,7 @@ def main() -> None:
     lifeline = Lifeline(stream, name)
     try:
         wait_for_lock(directory / "logs" / f"{name}.lock")
-        tracker = Wandb(run) if name == "wandb" else Mlflow(run)
-        is_complete = report(tracker, run, lifeline)
+        is_complete = report_attempts(name, run, lifeline)
     except Exception as error:  # noqa: BLE001 - whatever a client raises must end in one sentence
         traceback.print_exc()
         fail(f"{name} failed ({describe(error)}); once that is fixed, `quorum resume` logs the missing steps")

@@ -259,6 +259,10 @@ impl RunDir {
 pub(crate) fn flatten_evaluation(metrics: &Value) -> Map<String, Value> {
     let mut numbers = metrics.as_object().cloned().unwrap_or_default();
     numbers.retain(|_, value| value.is_number());
+    if metrics["reward"].is_object() {
+        numbers.insert("reward".to_owned(), metrics["reward"]["greedy"].clone());
+        numbers.insert("reward_mean".to_owned(), metrics["reward"]["mean"].clone());
+    }
     for set in metrics["sets"].as_array().into_iter().flatten() {
         numbers.insert(format!("greedy_by_set/{}", set["name"].as_str().unwrap_or_default()), set["greedy"].clone());
     }

@@ -110,11 +110,17 @@ fn insert_if_missing(table: &mut Table, key: &str, value: Value) {
 }
 
 /// The settings that let the command which began a run resume it, although the defaults of some keys have changed.
-/// `given` are the keys that the command sets itself.
-pub fn list_kept_settings(began_with: &RunConfig, given: &BTreeSet<String>) -> Vec<String> {
+/// `given` are the keys that the command sets itself, and `now` is its configuration.
+pub fn list_kept_settings(began_with: &RunConfig, now: &RunConfig, given: &BTreeSet<String>) -> Vec<String> {
     let mut kept = Vec::new();
-    if !given.contains("sentinel.on_trip") {
-        kept.push(format!("sentinel.on_trip={}", serde_json::json!(began_with.sentinel.on_trip)));
+    let stored = config::to_table(began_with).unwrap_or_default();
+    // Any other suffix is a part of the user's prompt.
+    let is_default = |config: &RunConfig| ["", "method"].contains(&config.data.suffix.as_str());
+    let suffix = (is_default(began_with) && is_default(now)).then_some("data.suffix");
+    for key in ["sentinel.on_trip", "data.add_columns", "eval.rewards"].into_iter().chain(suffix) {
+        if let Some(value) = config::at(&stored, key).filter(|_| !given.contains(key)) {
+            kept.push(format!("{key}={value}"));
+        }
     }
     // These are what the recipes that voters have implied differ in.
     if began_with.teacher.has_voters() && !given.contains("recipe") {

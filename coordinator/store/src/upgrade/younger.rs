@@ -112,6 +112,11 @@ pub(super) const YOUNGER: &[&[Younger]] = &[
     &[("view.rotate_options", "false")],
     &[("sentinel.drift", "false")],
     &[("data.render_on_demand", "false")],
+    &[("data.add_columns", "true")],
+    &[("data.shuffle", "true")],
+    &[("data.max_skipped", "1.0")],
+    &[("rollout.label_reward", "'answer'")],
+    &[("eval.rewards", "false")],
 ];
 
 /// Every younger key with its legacy value.

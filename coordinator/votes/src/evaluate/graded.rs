@@ -47,6 +47,16 @@ pub struct Graded {
     /// With the greedy response of a run that trains, as far as `checkpoint.texts_mb` has room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub texts: Option<Box<Texts>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewards: Option<FunctionScores>,
+}
+
+/// What a run's reward functions give the responses to a held-out question.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FunctionScores {
+    pub samples: Vec<f32>,
+    /// Whether they, and not accuracy, show if the model got better.
+    pub decides: bool,
 }
 
 /// What a person needs to read in order to follow a grade.
@@ -111,6 +121,11 @@ impl Graded {
         })
     }
 
+    /// The mean of the functions' scores, if they gave any.
+    pub(super) fn average_reward(&self) -> Option<f64> {
+        Some(average(&Vec::from_iter(self.rewards.as_ref()?.samples.iter().copied().map(f64::from))))
+    }
+
     /// 1 if the vote is right; with a schema, the share of the fields whose vote is.
     pub(super) fn vote_share(&self) -> f64 {
         self.mean_over_fields(|graded| graded.f1.as_ref().map_or(graded.vote_correct.into(), |f1| f1.vote))
@@ -151,6 +166,7 @@ impl Graded {
             f1: None,
             set: None,
             texts: None,
+            rewards: None,
         }
     }
 }

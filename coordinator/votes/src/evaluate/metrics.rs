@@ -1,5 +1,6 @@
 //! The figures of an evaluation, and their form in JSON.
 
+use super::{RewardGain, RewardMetrics};
 use crate::interval::{DIFFERENCE, SCORE, interval};
 use quorum_core::health::Probe;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,9 @@ pub struct EvalMetrics {
     /// With several test sets: each one's greedy accuracy. The other metrics cover all of their questions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<FieldAccuracy>,
+    /// In a run with reward functions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reward: Option<RewardMetrics>,
 }
 
 /// The greedy accuracy on one field, or on one test set.
@@ -51,6 +55,12 @@ impl FieldAccuracy {
 }
 
 impl EvalMetrics {
+    /// False if only the reward functions can tell right from wrong: the rows have no labels, or Quorum's grader finds
+    /// no right answer.
+    pub fn has_accuracy(&self) -> bool {
+        self.greedy > 0.0 || self.mean > 0.0 || !self.reward.is_some_and(|reward| reward.decides)
+    }
+
     /// These metrics as input to the health assessment of `version`.
     pub fn probe(&self, version: u64) -> Probe {
         Probe { version, n: self.n as f64, greedy: self.greedy, mean: self.mean }
@@ -95,12 +105,16 @@ pub struct Gains {
     /// With a schema, the gain in content: that of `greedy` on the images for which both versions wrote a valid object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub where_valid: Option<Gain>,
+    /// In a run with reward functions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reward: Option<RewardGain>,
 }
 
 impl Gains {
-    /// Whether greedy accuracy rose by more than chance explains.
+    /// Whether greedy accuracy, or a reward that decides, rose by more than chance explains.
     pub fn shows_gain(&self) -> bool {
-        self.greedy.interval[0] > 0.0
+        let decisive = self.reward.filter(|reward| reward.decides).map_or(self.greedy, |reward| reward.gain);
+        decisive.interval[0] > 0.0
     }
 }
 

@@ -2,10 +2,12 @@
 
 mod graded;
 mod metrics;
+mod rewards;
 
 pub(crate) use graded::evaluation_rule;
-pub use graded::{FieldGrade, Graded, ListScores, Texts};
+pub use graded::{FieldGrade, FunctionScores, Graded, ListScores, Texts};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
+pub use rewards::{RewardGain, RewardMetrics};
 
 use crate::interval::{SCORE, interval};
 use metrics::ratio;
@@ -95,6 +97,10 @@ impl QuestionResults {
                 "pass": f1.samples.iter().copied().fold(0.0, f64::max),
             });
         }
+        if let Some(reward) = self.greedy_reward() {
+            line["reward"] = reward.into();
+            line["reward_mean"] = self.sampled_reward().into();
+        }
         let whole = self.result(TaskKind::EvalGreedy);
         if let Some(set) = whole.and_then(|graded| graded.set.as_deref()) {
             line["set"] = set.into();
@@ -177,6 +183,7 @@ impl Evaluation {
             valid: (!valid.is_empty()).then(|| average(&valid)),
             fields: self.accuracy_by_field(),
             sets: self.accuracy_by_set(),
+            reward: self.measure_rewards(),
         }
     }
 
@@ -217,6 +224,7 @@ impl Evaluation {
             vote: gain_in(QuestionResults::vote_score)?,
             valid: gain_in(QuestionResults::valid),
             where_valid: Gain::from_differences(&Vec::from_iter(where_valid)),
+            reward: self.measure_reward_gain(after),
         })
     }
 
@@ -268,22 +276,40 @@ pub fn metrics_by_version(evaluations: &BTreeMap<u64, Evaluation>, questions: u3
     metrics
 }
 
-/// The trained step with the highest greedy accuracy.
+/// The trained step with the best greedy responses.
 #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct BestStep {
     pub step: u64,
     pub greedy: f64,
+    /// The reward functions' score, if it decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reward: Option<f64>,
 }
 
 impl BestStep {
+    pub fn new(step: u64, metrics: &EvalMetrics) -> Self {
+        let reward = metrics.reward.filter(|reward| reward.decides).map(|reward| reward.greedy);
+        Self { step, greedy: metrics.greedy, reward }
+    }
+
     /// The best of these steps that was evaluated, or the newest of the best.
     pub fn find(
         evaluations: &BTreeMap<u64, Evaluation>,
         questions: u32,
         steps: impl IntoIterator<Item = u64>,
     ) -> Option<Self> {
-        let rate = |step| Some(Self { step, greedy: evaluations.get(&step)?.metrics(questions)?.greedy });
-        steps.into_iter().filter_map(rate).max_by(|a, b| a.greedy.total_cmp(&b.greedy).then(a.step.cmp(&b.step)))
+        let rate = |step| Some(Self::new(step, &evaluations.get(&step)?.metrics(questions)?));
+        steps.into_iter().filter_map(rate).max_by(|a, b| a.score().total_cmp(&b.score()).then(a.step.cmp(&b.step)))
+    }
+
+    /// The figure by which steps are compared.
+    pub fn score(&self) -> f64 {
+        self.reward.unwrap_or(self.greedy)
+    }
+
+    pub fn describe_score(&self) -> String {
+        self.reward
+            .map_or_else(|| format!("{:.1} % greedy", 100.0 * self.greedy), |score| format!("a reward of {score:.3}"))
     }
 }
 

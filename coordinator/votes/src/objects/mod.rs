@@ -63,6 +63,7 @@ pub(crate) fn reward_or_grade(
 
     let teacher_answer = inputs.teacher_answer(task.step, record.row);
     let due = Due {
+        source: None,
         step: task.step,
         row: record.row,
         responses: &group.completions,

@@ -33,7 +33,8 @@ fn reward(texts: &[&str], teacher: Option<&str>) -> (Vec<i32>, Use) {
     let vote = vote_by_field(&schema(), &read(texts), &config.vote);
     let responses = blanks(&config, TaskKind::Train, texts.len() as u32);
     let taught = teacher.map(label);
-    let due = Due { step: 0, row: 0, responses: &responses, vote: &vote, taught: taught.as_ref(), label: None };
+    let due =
+        Due { source: None, step: 0, row: 0, responses: &responses, vote: &vote, taught: taught.as_ref(), label: None };
     let rewards = reward_by_field(&config, &schema(), &due);
     (rewards.iter().map(|reward| (6.0 * reward).round() as i32).collect(), use_of(&config, &vote, &rewards))
 }
@@ -173,7 +174,7 @@ fn a_list_is_rewarded_by_its_f1_with_a_majority_that_no_response_has() {
         let answers = Vec::from_iter(lists.iter().map(|list| Some(format!("{{\"n\": {list}}}"))));
         let vote = vote_by_field(&schema, &read_answers(&schema, &answers), &config.vote);
         let responses = blanks(&config, TaskKind::Train, lists.len() as u32);
-        let due = Due { step: 0, row: 0, responses: &responses, vote: &vote, taught: None, label: None };
+        let due = Due { source: None, step: 0, row: 0, responses: &responses, vote: &vote, taught: None, label: None };
         reward_by_field(&config, &schema, &due)
     };
     assert_eq!(reward(&["[1]", "[2, 3]", "[1, 2, 3, 4, 5]", "[1, 2, 3"]), [0.5, 0.8, 0.75, 0.0]);

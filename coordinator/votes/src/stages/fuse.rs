@@ -1,7 +1,7 @@
 //! Weighs the voters and fuses each row's ballots, with [`quorum_core::fusion`].
 
 use super::readings::{fuse_readings, put_medoid_first};
-use super::ties::{discount_unconfirmed, draw_lots, find_habits, put_majority_first};
+use super::ties::{OwnConfidences, draw_lots, put_majority_first};
 use crate::fusion::{Fusion, Weighed};
 use crate::inputs::NoSuchTask;
 use crate::lists::VotedList;
@@ -88,7 +88,7 @@ fn fuse_lists(pool: &mut Pool, fuser: &mut Fuser) {
 fn fuse_rows(pool: &mut Pool, fuser: &Fuser, fixed: &[Option<f32>]) {
     let ballots = Vec::from_iter(pool.rows.iter().map(|row| row.ballots.as_slice()));
     let open_field = pool.open_field();
-    let habits = find_habits(&ballots, fuser, fixed);
+    let confidences = OwnConfidences::collect(&ballots, fixed.len()).filter(|_| fuser.is_undecided);
     let name = |answer: usize| pool.answers.name(answer);
     // Readings with the same number of votes differ by less than this.
     let tie = TIE / fixed.len() as f32;
@@ -100,7 +100,9 @@ fn fuse_rows(pool: &mut Pool, fuser: &Fuser, fixed: &[Option<f32>]) {
         // An answer's number depends on the order of the rows, so it must not decide a tie.
         row.own.sort_by(|&(a, share_a), &(b, share_b)| share_b.total_cmp(&share_a).then_with(|| name(a).cmp(name(b))));
         draw_lots(row);
-        discount_unconfirmed(row, &fuser.weighing.weights, &habits);
+        if let Some(confidences) = &confidences {
+            confidences.settle_dispute(row, &fuser.weighing.weights, name);
+        }
         if let Some(question) = row.record.field.as_ref().filter(|question| question.field.is_free_text()) {
             put_medoid_first(&mut row.own, tie, |answer| question.key(name(answer)));
         }

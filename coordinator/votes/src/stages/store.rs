@@ -102,6 +102,7 @@ impl Writer<'_> {
             known: row.known.as_ref().map(|known| known.label.clone()),
             item_shares: row.item_shares.clone(),
             own_spelling: self.find_own_spelling(row),
+            is_disputed: row.is_disputed(),
         })
     }
 

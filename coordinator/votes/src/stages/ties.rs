@@ -2,64 +2,54 @@
 
 use super::readings::move_to_front;
 use crate::table::Row;
-use quorum_core::fusion::{Ballot, Ballots, Evidence, Fuser, fuse};
+use quorum_core::fusion::{Ballot, Ballots};
 use quorum_core::seed::Stream;
 
-/// It takes this many rows that another voter answered too, to show a voter's habit.
-const MIN_ROWS: usize = 10;
-/// A voter whose answers lead by less has no say, so it is no measure for the others.
-const MIN_LEAD: f32 = 0.01;
+/// Scores that differ by less are equal but for rounding.
+const SAME_SCORE: f64 = 1e-6;
 
-/// How sure a voter usually is.
-#[derive(Clone, Copy)]
-pub(super) struct Habit {
-    /// By how much its answer leads its next one, on average.
-    lead: f32,
-    /// Whether another voter agrees with it beyond chance.
-    is_confirmed: bool,
-}
+/// Each voter's confidences in its own answers, in ascending order.
+pub(super) struct OwnConfidences(Vec<Vec<f32>>);
 
-/// Each voter's habit, if it is known. There are none if consistency or the user has set the weights.
-pub(super) fn find_habits(rows: &[&Ballots], fuser: &Fuser, fixed: &[Option<f32>]) -> Vec<Option<Habit>> {
-    if fuser.weighing.evidence == Evidence::Consistency || fixed.iter().flatten().any(|&share| share > 0.0) {
-        return Vec::new();
+impl OwnConfidences {
+    /// `None` if all voters are always certain.
+    pub fn collect(rows: &[&Ballots], voters: usize) -> Option<Self> {
+        let list_sorted = |voter: usize| {
+            let mut confidences = Vec::from_iter(rows.iter().filter_map(|row| Some(row[voter].answers.first()?.1)));
+            confidences.sort_by(f32::total_cmp);
+            confidences
+        };
+        let all = Vec::from_iter((0..voters).map(list_sorted));
+        all.iter().flatten().any(|&confidence| confidence != 1.0).then_some(Self(all))
     }
-    let shared = Vec::from_iter(rows.iter().filter(|row| row.iter().filter_map(Ballot::answer).count() > 1));
-    let find = |voter: usize| {
-        let leads = Vec::from_iter(shared.iter().filter_map(|row| measure_lead(&row[voter])));
-        let lead = (leads.iter().sum::<f64>() / leads.len() as f64) as f32;
-        let is_known = fixed[voter].is_none() && leads.len() >= MIN_ROWS && lead >= MIN_LEAD;
-        is_known.then_some(Habit { lead, is_confirmed: fuser.confirmed[voter] })
-    };
-    (0..fixed.len()).map(find).collect()
-}
 
-fn measure_lead(ballot: &Ballot) -> Option<f64> {
-    let mut scores = ballot.answers.iter().map(|&(_, score)| f64::from(score));
-    Some(scores.next()? - scores.next().unwrap_or_default())
-}
+    /// The share of the voter's confidences that lie below that of this ballot. Equal ones count half.
+    fn rank(&self, voter: usize, ballot: &Ballot) -> f64 {
+        let all = &self.0[voter];
+        let Some(&(_, own)) = ballot.answers.first() else { return 0.0 };
+        let below = all.partition_point(|&other| other < own);
+        let not_above = all.partition_point(|&other| other <= own);
+        (below + not_above) as f64 / (2 * all.len()) as f64
+    }
 
-/// A blind voter can be certain. So if one that no other confirms backs the leading answer, the vote is counted again
-/// as if such voters were usually no surer than the least sure voter of this row.
-pub(super) fn discount_unconfirmed(row: &mut Row, weights: &[f32], habits: &[Option<Habit>]) {
-    let Some(&(leader, _)) = row.own.first() else { return };
-    let answering = row.ballots.iter().zip(habits).filter_map(|(ballot, habit)| ballot.answer().and(*habit));
-    let least = answering.map(|habit| habit.lead).fold(1.0, f32::min);
-    let mut weights = weights.to_vec();
-    let mut is_leader_discounted = false;
-    for (voter, habit) in habits.iter().enumerate() {
-        if let Some(habit) = habit.filter(|habit| !habit.is_confirmed && habit.lead > least) {
-            weights[voter] *= least / habit.lead;
-            is_leader_discounted |= row.ballots[voter].answer() == Some(leader);
+    /// Each tool has its own scale of confidence, and a poor voter can be certain. So a dispute goes to the voters that
+    /// are surest by their own standards. A tie is drawn by lot.
+    pub fn settle_dispute<'a>(&self, row: &mut Row, weights: &[f32], name: impl Fn(usize) -> &'a str) {
+        if !row.is_disputed() {
+            return;
         }
-    }
-    if !is_leader_discounted {
-        return;
-    }
-    let recounted = fuse(&row.ballots, &weights);
-    let Some(&(_, largest)) = recounted.first() else { return };
-    if let Some(winner) = row.own.iter().position(|&(answer, _)| recounted.contains(&(answer, largest))) {
-        move_to_front(&mut row.own, winner);
+        let score = |at: usize| {
+            let backers = row.ballots.iter().enumerate().filter(|(_, ballot)| ballot.answer() == Some(row.own[at].0));
+            backers.map(|(voter, ballot)| f64::from(weights[voter]) * self.rank(voter, ballot)).sum::<f64>()
+        };
+        let scores = Vec::from_iter((0..row.own.len()).map(score));
+        let best = scores.iter().copied().fold(0.0, f64::max);
+        let mut tied = Vec::from_iter((0..scores.len()).filter(|&at| best - scores[at] < SAME_SCORE));
+        tied.sort_by_key(|&at| name(row.own[at].0));
+        if best > 0.0 {
+            let winner = tied[draw_below(row, tied.len())];
+            move_to_front(&mut row.own, winner);
+        }
     }
 }
 
@@ -84,7 +74,11 @@ pub(super) fn put_majority_first(row: &mut Row, weights: &[f32], tie: f32) {
 pub(super) fn draw_lots(row: &mut Row) {
     let tied = row.own.iter().take_while(|(_, share)| *share == row.own[0].1).count();
     if tied > 1 {
-        let winner = Stream::named(&row.record.content(), &[tied as u64, 0]).below(tied as u64, 0);
-        row.own.swap(0, winner as usize);
+        let winner = draw_below(row, tied);
+        row.own.swap(0, winner);
     }
+}
+
+fn draw_below(row: &Row, end: usize) -> usize {
+    Stream::named(&row.record.content(), &[end as u64, 0]).below(end as u64, 0) as usize
 }

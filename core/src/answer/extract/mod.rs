@@ -24,7 +24,7 @@ pub struct ExtractRule {
     /// Without box and phrase, take the last number.
     pub last_number: bool,
     /// Without any of these, the response itself is the answer: for models that answer in a word, and for free text
-    /// that is not voted on but judged.
+    /// that is not voted on but judged. A truncated response has no such answer.
     pub whole: bool,
 }
 
@@ -67,6 +67,17 @@ fn last_number(text: &str) -> Option<String> {
     let is_last = |found: &regex::Match| number::last(&text[found.end()..]).is_none();
     let date = prose::digit_groups().find_iter(text).last().filter(is_last);
     date.map(|found| found.as_str()).or_else(|| number::last(text)).map(str::to_owned)
+}
+
+/// Whether a prompt says in which form to answer: in a box, in tags, as JSON, after a phrase or in a few words.
+pub fn asks_for_format(prompt: &str) -> bool {
+    let marks = pattern!(
+        r"\\boxed|####|</[A-Za-z][\w-]*>|<[A-Za-z][\w-]*>(?: \w+)? tags?\b|\[ ?x_?(?:1|min)\b|Answer: *[$<\[A-Z]\w*\W*(?: |$)"
+    );
+    let request = pattern!(
+        r"(?i)\b(?:answer|reply|respond|output|return|write|give|put|provide|format|state|end)\b[^.?!\n]{0,80}\b(?:only|just|alone|json|xml|yaml|format|tags?|single|one word|one line|letter|directly|yes or no|nothing else|as follows|with (?:a|an|the|one) (?:number|digit|integer|word|phrase))\b|\b(?:only|just) (?:answer|reply|respond|output|return|write|give)\b|格式|只(?:输出|回答)"
+    );
+    marks.is_match(prompt) || request.is_match(prompt)
 }
 
 /// Returns the closing tag if a rendered prompt ends with an opening tag such as `<think>`.

@@ -31,6 +31,8 @@ fn every_layout_of_a_list_is_rotated() {
         ("Which? A. cat B. dog. Give the letter.", "Which? A. dog B. cat. Give the letter."),
         ("Which? (A) cat (B) dog Answer with a letter.", "Which? (A) dog (B) cat Answer with a letter."),
         ("哪个？A、猫 B、狗。请回答字母。", "哪个？A、狗 B、猫。请回答字母。"),
+        ("Who?\nA. Adams\nB. Unable to Answer", "Who?\nA. Unable to Answer\nB. Adams"),
+        ("哪个？\nA. 猫\nB. 申请其他选项", "哪个？\nA. 申请其他选项\nB. 猫"),
         ("Who? (A) Adams (B) John F. Kennedy", "Who? (A) John F. Kennedy (B) Adams"),
         ("Is it? (A) yes (B) no\n(A) yes\n(B) no", "Is it? (A) no (B) yes\n(A) no\n(B) yes"),
     ] {
@@ -100,7 +102,7 @@ fn a_list_whose_end_is_in_doubt_is_not_rotated() {
         "Which?\nA. cat\nB. dog\nC. owl that\nhoots at night",
         "Which?\nA. cat    B. dog\nC. owl    D. fox",
         "Which?\nA. cat\nB. dog that\nBarks\nC. owl",
-        "Which? (A) cat (B) dog. Your reply must be one letter.",
+        "Which? (A) cat (B) dog. Both of them live on the farm.",
     ] {
         assert_eq!(find(question), None, "{question}");
     }

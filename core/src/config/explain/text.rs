@@ -26,6 +26,7 @@ pub fn explain(name: &str, width: usize) -> Result<String, ConfigError> {
     let tail = |key: &Key| key.name.rsplit('.').next().unwrap_or_default().to_owned();
     let mut found: Vec<String> = alias(name)
         .filter_map(|a| super::key(a.key).map(|k| (a, k)))
+        .filter(|(_, k)| tail(k) != name)
         .map(|(a, k)| format!("{} is {}'s name{}.\n{}", a.name, a.system, remark(": ", a.remark), one(k)))
         .collect();
     found.extend(keys().filter(|k| tail(k) == leaf).map(one));
@@ -151,7 +152,7 @@ pub fn reference() -> String {
         }
     }
     out.push_str(
-        "\n## Names in other frameworks\n[`--config` translates](../training/other-trainers.md) the keys of EasyR1, MM-UPT and verl. \
+        "\n## Names in other frameworks\n[`--config` translates](../training/other-trainers.md) the keys of EasyR1, MM-UPT, verl and TRL. \
          `quorum config --explain KEY` knows the keys that are missing here, too.\n\n| name | framework | Quorum key | \
          note |\n|---|---|---|---|\n",
     );

@@ -1,10 +1,9 @@
-//! The settings that take several keys of the other trainer, or a change of form. Each function covers one topic.
+//! The settings that take several keys of EasyR1 or verl, or a change of form. Each function covers one topic.
 
 use super::trainer::Trainer;
 use super::translation::{Found, Translation};
-use super::tree::to_text;
+use crate::config::RolloutSection;
 use crate::config::sources::{self, expand_home};
-use serde_json::Value;
 use std::path::Path;
 
 pub(super) fn convert(job: &mut Translation) {
@@ -16,18 +15,7 @@ pub(super) fn convert(job: &mut Translation) {
     convert_kl_penalty(job);
     convert_optimizer(job);
     convert_adapters(job);
-    convert_reward(job);
-    convert_length_penalty(job);
     convert_schedule(job);
-    convert_trackers(job);
-}
-
-/// The items of a list, or of text that commas separate.
-fn list_words(value: &Value) -> Vec<String> {
-    match value {
-        Value::Array(items) => items.iter().map(to_text).collect(),
-        other => to_text(other).split(',').map(|word| word.trim().to_owned()).collect(),
-    }
 }
 
 fn convert_paths(job: &mut Translation) {
@@ -61,7 +49,7 @@ fn convert_prompts(job: &mut Translation) {
     }
     let temperature = job
         .find(&["worker.rollout.val_override_config.temperature", "actor_rollout_ref.rollout.val_kwargs.temperature"]);
-    if let Some(temperature) = temperature.filter(|found| found.value.as_f64() != Some(0.0)) {
+    if let Some(temperature) = temperature.filter(|found| found.number() != Some(0.0)) {
         job.copy(&temperature, "eval.temperature");
     }
 }
@@ -69,6 +57,12 @@ fn convert_prompts(job: &mut Translation) {
 fn convert_batches(job: &mut Translation) {
     let step = job.find_count(&["data.rollout_batch_size", "data.train_batch_size"]);
     let update = job.find_count(&["worker.actor.global_batch_size", "actor_rollout_ref.actor.ppo_mini_batch_size"]);
+    if let (None, Some((update_path, _))) = (step, update) {
+        job.refuse(
+            update_path,
+            "it counts only beside the size of a step; give that too, or set optim.gradient_batches",
+        );
+    }
     if let (Some((step_path, step)), Some((update_path, update))) = (step, update) {
         if step % update == 0 {
             job.set(update_path, "optim.gradient_batches", step / update);
@@ -78,18 +72,26 @@ fn convert_batches(job: &mut Translation) {
         }
     }
 
-    let length = job.find_count(&["data.max_response_length"]).map_or(0, |(_, length)| length);
-    if let Some((path, sampled)) = job.find_count(&["actor_rollout_ref.rollout.response_length"])
-        && sampled != length
-    {
-        job.refuse(path, &format!("it must equal data.max_response_length = {length}"));
+    let mut length = job.find_count(&["data.max_response_length"]).map(|(_, length)| length);
+    if let Some((path, sampled)) = job.find_count(&["actor_rollout_ref.rollout.response_length"]) {
+        match length.replace(sampled) {
+            Some(other) if other != sampled => {
+                job.refuse(path, &format!("it must equal data.max_response_length = {other}"));
+            }
+            Some(_) => {}
+            None => job.set(path, "rollout.max_new_tokens", sampled),
+        }
     }
+    let usual = RolloutSection::default();
+    let prompt = job.find_count(&["data.max_prompt_length"]).map_or(usual.max_prompt_tokens.into(), |(_, n)| n);
+    let length = length.unwrap_or(usual.max_new_tokens.into()).saturating_add(prompt);
     let responses = job.find_count(&[
         "worker.actor.micro_batch_size_per_device_for_update",
         "actor_rollout_ref.actor.ppo_micro_batch_size_per_gpu",
     ]);
     let mut tokens = responses.map(|(path, responses)| (path, responses.saturating_mul(length)));
-    if job.find_switch(&["actor_rollout_ref.actor.use_dynamic_bsz"]).is_some() {
+    if job.find_switch(&["actor_rollout_ref.actor.use_dynamic_bsz"]).is_some() || !job.has_defaults && tokens.is_none()
+    {
         tokens = job.find_count(&["actor_rollout_ref.actor.ppo_max_token_len_per_gpu"]);
     }
     if let Some((path, tokens)) = tokens {
@@ -102,10 +104,10 @@ fn convert_advantages(job: &mut Translation) {
         job.copy(&scales, "objective.scale_advantages");
     }
     match job.find(&["algorithm.adv_estimator"]) {
+        None if !job.has_defaults => {}
         None => job.note("algorithm.adv_estimator is not set: verl would train with PPO, and Quorum trains with GRPO"),
-        Some(estimator) if estimator.value == "grpo" => {}
+        Some(estimator) if estimator.value == "grpo" => job.set(estimator.path, "objective.baseline", "mean"),
         Some(estimator) if estimator.value == "rloo" => {
-            job.settings.retain(|setting| setting.key != "objective.scale_advantages");
             job.set(estimator.path, "objective.baseline", "leave_one_out");
             job.set(estimator.path, "objective.scale_advantages", false);
         }
@@ -121,13 +123,18 @@ fn convert_advantages(job: &mut Translation) {
 }
 
 fn convert_loss(job: &mut Translation) {
-    let clip = job.find(&["actor_rollout_ref.actor.clip_ratio"]);
-    for (path, key) in [
-        ("actor_rollout_ref.actor.clip_ratio_low", "objective.epsilon_low"),
-        ("actor_rollout_ref.actor.clip_ratio_high", "objective.epsilon_high"),
+    let clip = job.find(&["actor_rollout_ref.actor.clip_ratio", "worker.actor.clip_ratio"]);
+    for (paths, key) in [
+        (["actor_rollout_ref.actor.clip_ratio_low", "worker.actor.clip_ratio_low"], "objective.epsilon_low"),
+        (["actor_rollout_ref.actor.clip_ratio_high", "worker.actor.clip_ratio_high"], "objective.epsilon_high"),
     ] {
-        if let (Some(clip), None) = (&clip, job.find(&[path])) {
-            job.copy(clip, key);
+        match (&clip, job.find(&paths)) {
+            (Some(clip), None) => job.copy(clip, key),
+            (Some(clip), Some(bound)) if !job.is_given(bound.path) && bound.number() != clip.number() => {
+                let Found { path, value } = bound;
+                job.note(format!("as in verl, the default {path} = {value} overrules {}; set it to null", clip.path));
+            }
+            _ => {}
         }
     }
 
@@ -136,6 +143,11 @@ fn convert_loss(job: &mut Translation) {
     };
     match loss.text().as_str() {
         "default" | "vanilla" => {}
+        "gspo" if job.trainer == Trainer::Verl => {
+            job.set(loss.path, "objective.ratio", "sequence");
+            job.set(loss.path, "objective.loss_mean", "sequence");
+            job.set(loss.path, "objective.dual_clip", 0.0);
+        }
         "gspo" | "gspo_token" => job.set(loss.path, "objective.ratio", "sequence"),
         "cispo" => {
             job.set(loss.path, "objective.clip", "weight");
@@ -145,22 +157,53 @@ fn convert_loss(job: &mut Translation) {
     }
 }
 
+/// The keys of a KL penalty.
+struct KlKeys {
+    switch: &'static str,
+    weight: &'static str,
+    estimator: &'static str,
+}
+
+const VERL_KL: KlKeys = KlKeys {
+    switch: "actor_rollout_ref.actor.use_kl_loss",
+    weight: "actor_rollout_ref.actor.kl_loss_coef",
+    estimator: "actor_rollout_ref.actor.kl_loss_type",
+};
+const EASY_R1_KL: KlKeys =
+    KlKeys { switch: "algorithm.use_kl_loss", weight: "algorithm.kl_coef", estimator: "algorithm.kl_penalty" };
+/// Many forks of EasyR1 still have these.
+const EASY_R1_ACTOR_KL: KlKeys = KlKeys {
+    switch: "worker.actor.use_kl_loss",
+    weight: "worker.actor.kl_loss_coef",
+    estimator: "worker.actor.kl_loss_type",
+};
+
 fn convert_kl_penalty(job: &mut Translation) {
-    let is_verl = job.trainer == Trainer::Verl;
-    let in_loss = job.find_switch(&["algorithm.use_kl_loss", "actor_rollout_ref.actor.use_kl_loss"]).is_some();
     if let Some(path) = job.find_switch(&["algorithm.disable_kl"]) {
         return job.set(path, "objective.beta", 0.0);
     }
-    if is_verl && !in_loss {
-        return job.set("actor_rollout_ref.actor.use_kl_loss", "objective.beta", 0.0);
+    // A weight that is given alone is meant to count.
+    let is_on = |job: &mut Translation, keys: &KlKeys| {
+        job.find_switch(&[keys.switch]).is_some() || !job.has_defaults && !job.is_given(keys.switch)
+    };
+    let has_actor_keys = job.is_given(EASY_R1_ACTOR_KL.switch) || job.is_given(EASY_R1_ACTOR_KL.weight);
+    let uses_actor_keys = has_actor_keys && (is_on(job, &EASY_R1_ACTOR_KL) || !job.has_defaults);
+    let keys = match job.trainer {
+        Trainer::Verl => VERL_KL,
+        _ if uses_actor_keys => EASY_R1_ACTOR_KL,
+        _ => EASY_R1_KL,
+    };
+    let in_loss = is_on(job, &keys);
+    if !in_loss && keys.switch != EASY_R1_KL.switch {
+        return job.set(keys.switch, "objective.beta", 0.0);
     }
-    let Some(weight) = job.find(&["algorithm.kl_coef", "actor_rollout_ref.actor.kl_loss_coef"]) else { return };
+    let Some(weight) = job.find(&[keys.weight]) else { return };
     job.copy(&weight, "objective.beta");
-    if weight.value.as_f64() == Some(0.0) {
+    if weight.number() == Some(0.0) {
         return;
     }
 
-    let estimator = job.find(&[if is_verl { "actor_rollout_ref.actor.kl_loss_type" } else { "algorithm.kl_penalty" }]);
+    let estimator = job.find(&[keys.estimator]);
     let other = estimator.filter(|estimator| estimator.value != "low_var_kl" && estimator.value != "k3");
     match other {
         Some(other) if in_loss && job.is_given(other.path) => job.refuse_word(&other, "low_var_kl"),
@@ -174,7 +217,7 @@ fn convert_optimizer(job: &mut Translation) {
     // verl has a name for each of its backends, and one of them may be left at its default.
     let clips = ["actor_rollout_ref.actor.grad_clip", "actor_rollout_ref.actor.optim.clip_grad"];
     let clips = clips.map(|path| job.find(&[path]));
-    if let Some(clip) = clips.iter().flatten().find(|clip| clip.value.as_f64() != Some(1.0)) {
+    if let Some(clip) = clips.iter().flatten().find(|clip| clip.number() != Some(1.0)) {
         job.copy(clip, "optim.grad_clip");
     }
     let Some(betas) = job.find(&["worker.actor.optim.betas", "actor_rollout_ref.actor.optim.betas"]) else { return };
@@ -188,95 +231,41 @@ fn convert_optimizer(job: &mut Translation) {
 fn convert_adapters(job: &mut Translation) {
     let ranks =
         ["worker.actor.model.lora.rank", "actor_rollout_ref.model.lora_rank", "actor_rollout_ref.model.lora.rank"];
-    let Some((path, rank)) = ranks.into_iter().find_map(|path| job.find_count(&[path])) else {
+    let rank = ranks.into_iter().find_map(|path| job.find_count(&[path]));
+    if let Some((path, rank)) = rank {
+        job.set(path, "train.lora.rank", rank);
+    } else {
         let switches = ["worker.actor.model.freeze_vision_tower", "actor_rollout_ref.actor.freeze_vision_tower"];
         if let Some(path) = job.find_switch(&switches) {
             job.set(path, "train.freeze", vec!["vision"]);
         }
-        return;
-    };
-    job.set(path, "train.lora.rank", rank);
+        if let Some(off) = job.find(&ranks) {
+            job.set(off.path, "train.lora.rank", 0);
+        }
+        if job.has_defaults {
+            return;
+        }
+    }
     // verl has a pair of keys for each of its backends.
-    let alphas: &[&str] = match path {
-        "actor_rollout_ref.model.lora_rank" => &["actor_rollout_ref.model.lora_alpha"],
-        _ => &["worker.actor.model.lora.alpha", "actor_rollout_ref.model.lora.alpha"],
+    let alphas =
+        ["worker.actor.model.lora.alpha", "actor_rollout_ref.model.lora.alpha", "actor_rollout_ref.model.lora_alpha"];
+    let alphas = match rank {
+        Some(("actor_rollout_ref.model.lora_rank", _)) => &alphas[2..],
+        Some(_) => &alphas[..2],
+        None => &alphas[..],
     };
     if let Some(alpha) = job.find(alphas) {
         job.copy(&alpha, "train.lora.alpha");
     }
     let targets = job.find(&["worker.actor.model.lora.target_modules", "actor_rollout_ref.model.target_modules"]);
     if let Some(targets) = targets.filter(|targets| targets.value != "all-linear") {
-        job.set(targets.path, "train.lora.targets", list_words(&targets.value));
+        job.set(targets.path, "train.lora.targets", targets.list_words());
     }
     match job.find(&["worker.actor.model.lora.exclude_modules", "actor_rollout_ref.model.exclude_modules"]) {
+        None if rank.is_none() => {}
         None => job.note("only the language model gets adapters, and not the vision tower"),
         Some(excluded) if excluded.text().contains("vis") => {}
         Some(excluded) => job.refuse_word(&excluded, "a list of the layers to adapt (target_modules)"),
-    }
-}
-
-fn convert_reward(job: &mut Translation) {
-    if job.trainer == Trainer::MmUpt {
-        return convert_majority(job);
-    }
-    let paths = ["worker.reward.reward_function", "worker.reward.score_function", "custom_reward_function.path"];
-    let Some(function) = job.find(&paths) else {
-        if job.trainer == Trainer::Verl {
-            job.set("custom_reward_function.path", "rollout.reward", "ground_truth");
-            job.note(
-                "verl's built-in reward becomes \"ground_truth\": 1 if Quorum's grader accepts the answer, else 0",
-            );
-        }
-        return;
-    };
-
-    let mut spec = expand_home(&function.text());
-    if let Some(name) = job.find(&["custom_reward_function.name"]) {
-        spec = format!("{spec}:{}", name.text());
-    } else if job.trainer == Trainer::EasyR1 && spec.ends_with(".py") {
-        spec += ":main";
-    }
-    job.set(function.path, "rollout.reward", "function");
-    job.set(function.path, "rollout.reward_functions", vec![spec]);
-    job.note("validation reports accuracy by Quorum's grader, and not the reward function's score");
-    let kwargs = [
-        "worker.reward.reward_function_kwargs",
-        "worker.reward.score_function_kwargs",
-        "custom_reward_function.reward_kwargs",
-    ];
-    if let Some(kwargs) = job.find(&kwargs) {
-        job.set(kwargs.path, "rollout.reward_kwargs", kwargs.text());
-    }
-}
-
-fn convert_majority(job: &mut Translation) {
-    job.set("worker.reward.n", "rollout.reward", "majority");
-    if let Some(function) = job.find(&["worker.reward.score_function", "worker.reward.reward_function"]) {
-        job.note(format!("the reward is the majority vote; as in MM-UPT's code, {} is not called", function.path));
-    }
-    let voters = job.find_count(&["worker.reward.n"]);
-    if let (Some((path, voters)), Some((_, group))) = (voters, job.find_count(&["worker.rollout.n"]))
-        && voters != group
-    {
-        job.note(format!("{path} = {voters} is not used: all {group} responses to a question vote together"));
-    }
-}
-
-fn convert_length_penalty(job: &mut Translation) {
-    let switches = ["reward_model.reward_kwargs.overlong_buffer_cfg.enable", "reward_model.overlong_buffer.enable"];
-    if job.find_switch(&switches).is_none() {
-        return;
-    }
-    let lengths = ["reward_model.reward_kwargs.overlong_buffer_cfg.len", "reward_model.overlong_buffer.len"];
-    if let Some(length) = job.find(&lengths) {
-        job.copy(&length, "rollout.overlong_buffer");
-    }
-    let factor = job.find(&[
-        "reward_model.reward_kwargs.overlong_buffer_cfg.penalty_factor",
-        "reward_model.overlong_buffer.penalty_factor",
-    ]);
-    if let Some(factor) = factor.filter(|factor| factor.value.as_f64() != Some(1.0)) {
-        job.refuse_word(&factor, "a factor of 1");
     }
 }
 
@@ -288,24 +277,28 @@ fn convert_schedule(job: &mut Translation) {
     }
 
     // Without a frequency they save only at the end. Quorum still saves now and then, so that it can resume.
-    let Some((path, every)) = job.find_count(&["trainer.save_freq"]) else { return };
-    job.set(path, "checkpoint.every", every);
-    match job.find_count(&["trainer.save_limit", "trainer.max_actor_ckpt_to_keep"]) {
-        Some((path, limit)) => job.set(path, "checkpoint.keep", limit.max(2)),
-        None => job.set(path, "checkpoint.keep_every", every),
+    let every = job.find_count(&["trainer.save_freq"]);
+    if let Some((path, every)) = every {
+        job.set(path, "checkpoint.every", every);
+    }
+    match (job.find_count(&["trainer.save_limit", "trainer.max_actor_ckpt_to_keep"]), every) {
+        (Some((path, limit)), _) => job.set(path, "checkpoint.keep", limit.max(2)),
+        (None, Some((path, every))) => job.set(path, "checkpoint.keep_every", every),
+        (None, None) => {}
     }
 }
 
-fn convert_trackers(job: &mut Translation) {
-    let Some(loggers) = job.find(&["trainer.logger"]) else { return };
+pub(super) fn convert_trackers(job: &mut Translation) {
+    let Some(loggers) = job.find(&["trainer.logger", "report_to"]) else { return };
+    let path = loggers.path;
     let mut trackers = Vec::new();
-    for name in list_words(&loggers.value) {
+    for name in loggers.list_words() {
         match name.as_str() {
             "wandb" | "mlflow" => trackers.push(name),
-            "console" | "file" => {}
-            "tensorboard" => job.note("trainer.logger: TensorBoard's files are in RUN_DIR/tensorboard"),
-            _ => job.note(format!("trainer.logger: {name} has no counterpart in Quorum; --exec-on-step can log to it")),
+            "console" | "file" | "none" => {}
+            "tensorboard" => job.note(format!("{path}: TensorBoard's files are in RUN_DIR/tensorboard")),
+            _ => job.note(format!("{path}: {name} has no counterpart in Quorum; --exec-on-step can log to it")),
         }
     }
-    job.set(loggers.path, "run.report_to", trackers);
+    job.set(path, "run.report_to", trackers);
 }

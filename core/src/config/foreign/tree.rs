@@ -1,25 +1,38 @@
 //! The values of a YAML file and of its overrides, by dotted path, as OmegaConf and Hydra read them.
 
+use crate::config::overlay::MAX_KEY_BYTES;
+use crate::yaml;
 use serde_json::{Map, Value};
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use yaml_rust2::{Yaml, YamlLoader};
+use yaml_rust2::Yaml;
 
 /// How many `${…}` references may lead to one another.
 const MAX_REFERENCES: usize = 32;
+const MAX_KEYS: usize = 5000;
+/// All references of a file together may produce this many bytes. Following one counts as [`REFERENCE_BYTES`].
+const MAX_REFERRED_BYTES: usize = 8 << 20;
+const REFERENCE_BYTES: usize = 256;
 /// Hydra's mark for a value that is still missing.
 const MISSING: &str = "???";
 
 /// Lists are values, and mappings are paths.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Tree(BTreeMap<String, Value>);
+pub(super) struct Tree {
+    values: BTreeMap<String, Value>,
+    referred_bytes: Cell<usize>,
+}
 
 impl Tree {
     pub fn parse(text: &str) -> Result<Self, String> {
-        let documents = YamlLoader::load_from_str(text).map_err(|e| e.to_string())?;
+        let documents = yaml::parse(text)?;
         let [document] = &documents[..] else { return Err(format!("it has {} documents, not one", documents.len())) };
         let Some(root @ Value::Object(_)) = to_json(document) else {
             return Err("it must be a mapping of names to values".to_owned());
         };
+        if count_keys(&root, 0)? > MAX_KEYS {
+            return Err(format!("it has more than {MAX_KEYS} keys"));
+        }
         let mut tree = Self::default();
         tree.insert("", root);
         Ok(tree)
@@ -27,7 +40,7 @@ impl Tree {
 
     /// Sets a path to the text of an override. Text that is no number, word, list or mapping of YAML stays as it is.
     pub fn set_text(&mut self, path: &str, text: &str) {
-        let documents = YamlLoader::load_from_str(text).unwrap_or_default();
+        let documents = yaml::parse(text).unwrap_or_default();
         let is_marked = text.starts_with(['[', '{', '"', '\'']);
         let parsed = documents.first().and_then(to_json).filter(|value| match value {
             Value::String(_) | Value::Array(_) | Value::Object(_) => is_marked,
@@ -39,31 +52,31 @@ impl Tree {
     fn insert(&mut self, path: &str, value: Value) {
         match value {
             Value::Object(entries) if !entries.is_empty() => {
-                self.0.remove(path);
+                self.values.remove(path);
                 for (key, value) in entries {
                     self.insert(&if path.is_empty() { key } else { format!("{path}.{key}") }, value);
                 }
             }
-            Value::Object(_) => drop(self.0.insert(path.to_owned(), Value::Null)),
-            value => drop(self.0.insert(path.to_owned(), if value == MISSING { Value::Null } else { value })),
+            Value::Object(_) => drop(self.values.insert(path.to_owned(), Value::Null)),
+            value => drop(self.values.insert(path.to_owned(), if value == MISSING { Value::Null } else { value })),
         }
     }
 
     pub fn extend(&mut self, other: &Self) {
-        self.0.extend(other.0.clone());
+        self.values.extend(other.values.clone());
     }
 
     pub fn filter(mut self, keep: impl Fn(&str) -> bool) -> Self {
-        self.0.retain(|path, _| keep(path));
+        self.values.retain(|path, _| keep(path));
         self
     }
 
     pub fn paths(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.values.keys().map(String::as_str)
     }
 
     pub fn has(&self, path: &str) -> bool {
-        self.0.contains_key(path)
+        self.values.contains_key(path)
     }
 
     /// The value at a path with its references filled in, or null. The paths below it make an object.
@@ -71,14 +84,29 @@ impl Tree {
         self.resolve(path, MAX_REFERENCES)
     }
 
+    /// Refuses references that expand past the limit. Any other fault in them counts only if their key is read.
+    pub fn check_references(&self) -> Result<(), String> {
+        for path in self.paths() {
+            let value = self.get(path);
+            if self.referred_bytes.get() > MAX_REFERRED_BYTES {
+                return value.map(drop);
+            }
+        }
+        self.referred_bytes.set(0);
+        Ok(())
+    }
+
     fn resolve(&self, path: &str, references_left: usize) -> Result<Value, String> {
         let left = references_left.checked_sub(1).ok_or("its ${…} references lead in a circle")?;
         let mut below = Map::new();
-        for inner in self.paths().filter_map(|other| other.strip_prefix(path)?.strip_prefix('.')) {
+        let prefix = format!("{path}.");
+        for inner in self.values.range(prefix.clone()..).map_while(|(other, _)| other.strip_prefix(&prefix)) {
             let key = inner.split('.').next().unwrap_or(inner);
-            below.insert(key.to_owned(), self.resolve(&format!("{path}.{key}"), left)?);
+            if !below.contains_key(key) {
+                below.insert(key.to_owned(), self.resolve(&format!("{prefix}{key}"), left)?);
+            }
         }
-        match self.0.get(path) {
+        match self.values.get(path) {
             _ if !below.is_empty() => Ok(below.into()),
             Some(value) => self.interpolate(path, value, left),
             None => Ok(Value::Null),
@@ -122,8 +150,24 @@ impl Tree {
             _ => None,
         };
         let default = default.and_then(|default| to_json(&Yaml::from_str(default.trim())));
-        found.or(default).ok_or_else(|| format!("${{{reference}}} has no value; write the value itself"))
+        let value =
+            found.or(default).ok_or_else(|| format!("${{{reference}}} has no value; write the value itself"))?;
+        self.referred_bytes.set(self.referred_bytes.get() + REFERENCE_BYTES + to_text(&value).len());
+        if self.referred_bytes.get() > MAX_REFERRED_BYTES {
+            return Err(format!("the file's ${{…}} references expand to more than {} MiB", MAX_REFERRED_BYTES >> 20));
+        }
+        Ok(value)
     }
+}
+
+/// Counts the values below a path of this length, and refuses overlong paths.
+fn count_keys(value: &Value, path_bytes: usize) -> Result<usize, String> {
+    if path_bytes > MAX_KEY_BYTES {
+        return Err(format!("it has a key of more than {MAX_KEY_BYTES} bytes"));
+    }
+    let Value::Object(entries) = value else { return Ok(1) };
+    let counts = entries.iter().map(|(key, inner)| count_keys(inner, path_bytes + key.len() + 1));
+    Ok(counts.sum::<Result<usize, String>>()?.max(1))
 }
 
 /// Whether `path` is `parent`, or lies below it.

@@ -1,4 +1,4 @@
-//! The keys of EasyR1 and verl that have no counterpart. In a pattern, `*` stands for any text.
+//! The keys of other trainers that have no counterpart. In a pattern, `*` stands for any text.
 
 /// Keys that do not change what is learned: hardware, memory, speed, logging, and parts that GRPO does not use.
 const NO_EFFECT: &str = "
@@ -30,12 +30,23 @@ const NO_EFFECT: &str = "
     *.rollout.engine_kwargs* *.rollout.multi_turn.* *.rollout.calculate_log_probs *.rollout.agent.*
     *.rollout.checkpoint_engine.* *.rollout.trace.* *.rollout.skip_* *.rollout.enable_rollout_routing_replay
     *.rollout.prometheus.* *.rollout.mtp *.rollout.layered_summon *.rollout.update_weights_* *.val_kwargs.do_sample
-    reward_model.* reward_manager.*
+    reward_model.* reward_manager.* reward.num_workers reward.reward_manager.* reward.reward_model.*
+    reward.sandbox_fusion.* reward.reward_kwargs.max_resp_len reward.reward_kwargs.overlong_buffer_cfg.log
     trainer.nnodes trainer.n_gpus_per_node trainer.device trainer.balance_batch trainer.val_before_train
     trainer.val_generations_to_log trainer.log_val_generations trainer.*_data_dir trainer.max_try_make_batch
     trainer.save_model_only trainer.find_last_checkpoint trainer.resume_from_path trainer.esi_redundant_time
     trainer.default_hdfs_dir trainer.del_local_ckpt_after_load trainer.*critic* trainer.ray_* trainer.*profile*
-    trainer.use_legacy_worker_impl trainer.remove_previous_ckpt_in_save
+    trainer.use_legacy_worker_impl trainer.remove_previous_ckpt*
+";
+const NO_EFFECT_IN_TRL: &str = "
+    attn_implementation torch_dtype dtype trust_remote_code tf32 vllm_* use_transformers_* use_liger_* torch_compile*
+    cache_implementation ds3_* deepspeed* fsdp* ddp_* local_rank dataloader_* pad_to_multiple_of torch_empty_cache_steps
+    gradient_checkpointing_kwargs* log_* logging_* num_completions_to_print wandb_* disable_tqdm hub_* push_to_hub*
+    overwrite_output_dir save_strategy save_only_model save_safetensors save_on_each_node do_train do_eval eval_on_start
+    per_device_eval_batch_size load_best_model_at_end metric_for_best_model greater_is_better dataset_streaming
+    dataset_num_proc remove_unused_columns ignore_bias_buffers disable_dropout lora_task_type data_seed env.*
+    cast_lm_head_to_fp32 sapo_* vespo_* ref_model_* bnb_* use_bnb_nested_quant entropy_coef_* entropy_target
+    benchmarks callbacks overwrite_hub_revision
 ";
 
 /// A setting that Quorum lacks, and that changes the result unless it has a neutral value.
@@ -59,9 +70,8 @@ const fn remark(patterns: &'static str, neutral: &'static str, instead: &'static
 
 /// These come before [`NO_EFFECT`], whose patterns may cover them.
 const LACKING: &[Lacking] = &[
-    refuse("data.shuffle", "true", "every epoch is shuffled, by run.seed"),
     refuse("data.train_max_samples", "-1", "all rows are trained on"),
-    refuse("*.repetition_penalty repetition_penalty", "1", "sampling has no penalties"),
+    refuse("*.repetition_penalty", "1", "sampling has no penalties"),
     refuse("*.actor.ppo_epochs", "1", "each response is trained on once"),
     refuse("*.rollout.ignore_eos", "false", "a response ends at its stop token"),
     refuse("*.rollout.do_sample", "true", "training always samples"),
@@ -73,13 +83,9 @@ const LACKING: &[Lacking] = &[
         "there are no tools, turns or environments",
     ),
     refuse("*.agent.default_agent_loop", "single_turn_agent", "there are no tools, turns or environments"),
-    refuse(
-        "reward_model.enable reward_model.sandbox_fusion.url",
-        "false",
-        "call your model or sandbox from a reward function",
-    ),
-    refuse("reward_model.reward_manager reward_manager.name", "naive batch prime dapo", "give a reward function"),
-    refuse("reward_manager.module.path reward_model.reward_loop_module_path", "", "give a reward function"),
+    refuse("*reward_model.enable *.sandbox_fusion.url", "false", "call your model or sandbox from a reward function"),
+    refuse("reward_model.reward_manager *reward_manager.name", "naive batch prime dapo", "give a reward function"),
+    refuse("*reward_manager.module.path reward_model.reward_loop_module_path", "", "give a reward function"),
     refuse("data.reward_fn_key", "data_source", "a reward function gets the column data_source"),
     refuse("worker.reward.reward_type", "function batch sequential", "give a reward function"),
     refuse("worker.reward.skip_special_tokens", "true", "reward functions get responses without control tokens"),
@@ -117,19 +123,51 @@ const LACKING: &[Lacking] = &[
     remark("data.truncation", "error", "longer prompts are skipped, never truncated"),
 ];
 
+const LACKING_IN_TRL: &[Lacking] = &[
+    refuse("num_iterations", "1", "each response is trained on once"),
+    refuse("repetition_penalty", "1", "sampling has no penalties"),
+    refuse("min_p", "0", "see rollout.top_p"),
+    refuse(
+        "generation_kwargs* vllm_structured_outputs_regex vllm_guided_decoding_regex",
+        "",
+        "see the section [rollout]",
+    ),
+    refuse("reward_model_name_or_path", "", "call your model from a reward function"),
+    refuse("multi_objective_aggregation", "sum_then_normalize", "the weighted sum of the rewards is normalised"),
+    refuse("sync_ref_model", "false", "the reference of the KL penalty is the start model"),
+    refuse("top_entropy_quantile", "1", "all tokens are trained on"),
+    refuse("use_adaptive_entropy", "false", "objective.entropy_bonus is constant"),
+    refuse("off_policy_mask_threshold", "", "see objective.correction"),
+    refuse("max_tool_calling_iterations", "", "there are no tools, turns or environments"),
+    refuse("optim", "adamw_torch adamw_torch_fused adamw_hf", "the optimiser is AdamW"),
+    refuse("lr_scheduler_kwargs*", "", "a decaying learning rate ends at 0"),
+    refuse("load_in_4bit load_in_8bit", "false", "weights are trained in bf16 or f32"),
+    refuse("use_rslora use_dora lora_modules_to_save lora_target_parameters", "false", "see the section [train.lora]"),
+    refuse("chat_template chat_template_path model_init_kwargs*", "", "change the files in the model's folder"),
+    refuse("chat_template_kwargs*", "", "only enable_thinking reaches the chat template"),
+    refuse("datasets dataset_mixture*", "", "give --data once for each data set"),
+    refuse("resume_from_checkpoint", "false", "use `quorum resume`, or --continue"),
+    remark("lora_dropout", "0", "adapters have no dropout"),
+    remark("fp16", "false", "train.precision is bf16 or f32"),
+];
+
 impl Lacking {
     pub fn find(path: &str) -> Option<&'static Self> {
-        LACKING.iter().find(|lacking| matches_any(lacking.patterns, path))
+        LACKING.iter().chain(LACKING_IN_TRL).find(|lacking| matches_any(lacking.patterns, path))
     }
 
     pub fn is_neutral(&self, value: &serde_json::Value) -> bool {
         let text = value.as_f64().map_or_else(|| super::tree::to_text(value), |number| number.to_string());
-        value.is_null() || self.neutral.split(' ').any(|neutral| neutral == text)
+        value.is_null() || self.neutral.split(' ').any(|neutral| neutral.eq_ignore_ascii_case(&text))
     }
 }
 
 pub(super) fn has_no_effect(path: &str) -> bool {
-    matches_any(NO_EFFECT, path)
+    matches_any(NO_EFFECT, path) || matches_any(NO_EFFECT_IN_TRL, path)
+}
+
+pub(super) fn is_unmapped_key_of_trl(path: &str) -> bool {
+    matches_any(NO_EFFECT_IN_TRL, path) || LACKING_IN_TRL.iter().any(|lacking| matches_any(lacking.patterns, path))
 }
 
 fn matches_any(patterns: &str, path: &str) -> bool {

@@ -68,8 +68,12 @@ pub struct DataSection {
     /// `(A) …`, and lines with only empty columns are omitted. So is a line with `{?COLUMN}` that the question already
     /// has. It may also be Jinja around `{{ content }}`, or the name of a file with either.
     pub template: String,
+    /// Show the model the columns `context`, `hint`, `choices`, `system` and their like, although the template does not
+    /// name them. Jinja and another trainer's configuration switch it off.
+    pub add_columns: bool,
     /// Text appended to every question. "method" = MM-UPT's: a new line, then "Please reason step by step, and put your
-    /// final answer within \boxed{}." The format it asks for must match `vote.extract`.
+    /// final answer within \boxed{}." The format it asks for must match `vote.extract`. It is empty by default
+    /// if your own template shows the question.
     pub suffix: String,
     /// Text augmentations, e.g. ["Look closely. {question}"], where `{question}` includes the suffix. Augmented views
     /// (`view.count`, `teacher.views`) cycle through them; view 0 and evaluation use the original.
@@ -99,18 +103,23 @@ pub struct DataSection {
     /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list
     /// several.
     pub answer_lists: bool,
-    /// Directory that image paths are relative to and must stay inside. Empty = the data's directory.
+    /// Shuffle the rows in each epoch. With false, they come in the order of the data.
+    pub shuffle: bool,
+    /// A command refuses to start if over this share of the rows, and at least five, cannot be used; 1 = never.
+    pub max_skipped: f64,
+    /// Directory that image paths are relative to and must stay inside. Empty = they start at the data's directory, and
+    /// may leave it unless the data comes from the hub or a hosted model gets the images.
     pub image_root: String,
     /// Enlarge smaller images to this many pixels; 0 = the image processor's limit. MM-UPT uses 262144.
     pub min_pixels: u64,
-    /// Shrink larger images to this many pixels; 0 = the image processor's limit, or less if no prompt would fit
-    /// otherwise (with `--device auto`, if some would not). MM-UPT uses 1204224.
+    /// Shrink larger images to this many pixels; 0 = the image processor's limit, or less if prompts would be too long
+    /// otherwise. MM-UPT uses 1204224.
     pub max_pixels: u64,
     /// Split images into tiles where the checkpoint's processor does (SmolVLM). false = one view of the whole image,
     /// which is much faster and shows less detail.
     pub tiles: bool,
-    /// The most tiles of an image, beside the view of the whole; 0 = the checkpoint's limit. SmolVLM rounds it down
-    /// to a square number.
+    /// The most tiles of an image, beside the view of the whole; 0 = the checkpoint's limit, or fewer if prompts would
+    /// be too long otherwise. SmolVLM rounds it down to a square number.
     pub max_tiles: u32,
     /// Images with more pixels are refused: a guard against damaged or hostile files.
     pub max_image_pixels: u64,
@@ -147,6 +156,7 @@ impl Default for DataSection {
             id_column: "id|pid|none".into(),
             image_placement: ImagePlacement::FirstIfNone,
             template: "{question}".into(),
+            add_columns: true,
             suffix: "method".into(),
             paraphrases: Vec::new(),
             choices: Vec::new(),
@@ -159,6 +169,8 @@ impl Default for DataSection {
             render_on_demand: false,
             answer_form: AnswerForm::AsWritten,
             answer_lists: true,
+            shuffle: true,
+            max_skipped: 0.2,
             image_root: String::new(),
             min_pixels: 0,
             max_pixels: 0,

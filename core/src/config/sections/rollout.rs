@@ -50,6 +50,8 @@ pub struct RolloutSection {
     pub max_prompt_tokens: u32,
     /// Where rewards come from.
     pub reward: crate::reward::RewardSource,
+    /// What a response gets with `rollout.reward = "ground_truth"`.
+    pub label_reward: crate::reward::LabelReward,
     /// Python functions for `rollout.reward = "function"` (`--reward`), each as `FILE.py:FUNCTION` or
     /// `FILE.py:FUNCTION=WEIGHT`. The reward is their weighted sum. On resume the files may move.
     pub reward_functions: Vec<String>,
@@ -60,7 +62,8 @@ pub struct RolloutSection {
     /// Shell command for `rollout.reward = "command"`.
     /// It reads one JSON line per group and replies `{"rewards": [...]}` (docs/training/rewards.md).
     pub reward_command: String,
-    /// Seconds allowed for the rewards of one group. After twice as long the run stops, and can be resumed.
+    /// Seconds that a program may take for one group, and reward functions for each of its responses. After twice as
+    /// long the run stops, and can be resumed.
     pub reward_seconds: f64,
     /// How to treat a response truncated at `max_new_tokens`.
     pub truncated: crate::vote::Truncated,
@@ -90,6 +93,7 @@ impl Default for RolloutSection {
             max_new_tokens: 2048,
             max_prompt_tokens: 2048,
             reward: crate::reward::RewardSource::Majority,
+            label_reward: crate::reward::LabelReward::Answer,
             reward_functions: Vec::new(),
             reward_kwargs: String::new(),
             ground_truth: GroundTruth::Label,
@@ -168,6 +172,9 @@ pub struct EvalSection {
     /// Answer by scoring a question's choices (`data.choices`, or the row's own options), so that no other answer can
     /// be given. Also applies to `ask` and `answer`.
     pub scores: bool,
+    /// In a run with reward functions, score the held-out responses with them too. Unless `rollout.ground_truth` is
+    /// "majority", that score decides the outcome and the best step.
+    pub rewards: bool,
 }
 
 impl Default for EvalSection {
@@ -181,6 +188,7 @@ impl Default for EvalSection {
             cool_temperature: 0.3,
             max_new_tokens: 0,
             scores: false,
+            rewards: true,
         }
     }
 }

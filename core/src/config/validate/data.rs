@@ -16,6 +16,7 @@ pub(super) fn check_data(config: &RunConfig, need: &mut Need) {
     ] {
         need(value > 0, &format!("data.{key} must be at least 1"));
     }
+    need((0.0..=1.0).contains(&config.data.max_skipped), "data.max_skipped must be between 0 and 1; 1 = no limit");
     let low = config.data.min_pixels;
     let high = config.data.max_pixels;
     need(

@@ -94,7 +94,7 @@ fn a_partial_voter_costs_the_other_rows_neither_their_label_nor_their_confidence
 }
 
 #[test]
-fn a_small_pool_favours_the_voter_that_knows_rare_answers_and_then_the_surer_model() {
+fn a_small_pool_favours_the_voter_that_knows_rare_answers_but_not_the_surer_model() {
     let small = |known: fn(usize) -> usize, confidence: f32| {
         let mut ballots = seeing(voter("small", 1.0, known), "a", truth)[..24].to_vec();
         for ballot in &mut ballots {
@@ -104,7 +104,8 @@ fn a_small_pool_favours_the_voter_that_knows_rare_answers_and_then_the_surer_mod
     };
     let weights = |voters: &[&Vec<Ballot>]| fuse_all(voters).fuser.weighing.weights;
     assert!(weights(&[&small(|row| truth(row) / 2 * 2, 0.9), &small(truth, 0.9)])[1] > 0.99);
-    assert!(weights(&[&small(|row| truth(row + 1), 0.7), &small(truth, 0.9)])[1] > 0.99);
+    let beside = |confidence| weights(&[&small(|row| truth(row + 1), confidence), &small(truth, 0.9)]);
+    assert_eq!(beside(0.7), beside(0.99));
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub(super) struct RowTexts {
     choices: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     prefill: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_source: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,8 +64,8 @@ struct PageEntry {
 
 impl RowTexts {
     pub fn new(record: &Record) -> Self {
-        let Record { id, question, answer, response, system, choices, prefill, .. } = record.clone();
-        Self { id, question, answer, response, system, choices, prefill }
+        let Record { id, question, answer, response, system, choices, prefill, data_source, .. } = record.clone();
+        Self { id, question, answer, response, system, choices, prefill, data_source }
     }
 }
 
@@ -79,10 +81,22 @@ impl StoredRow {
     }
 
     pub fn into_record(self, finder: &Arc<ImageFinder>) -> Record {
-        let RowTexts { id, question, answer, response, system, choices, prefill } = self.texts;
+        let RowTexts { id, question, answer, response, system, choices, prefill, data_source } = self.texts;
         let images = self.images.into_iter().map(|image| image.into_image(&self.file, finder)).collect();
         let answer = self.audit_label.or(answer);
-        Record { row: self.row, id, question, images, answer, response, system, choices, prefill, ..Record::default() }
+        Record {
+            row: self.row,
+            id,
+            question,
+            images,
+            answer,
+            response,
+            system,
+            choices,
+            prefill,
+            data_source,
+            ..Record::default()
+        }
     }
 }
 

@@ -4,10 +4,9 @@
 use super::decorated::check_synonyms;
 use super::ids::is_id;
 use super::{ChoiceList, FORMAT, tidy};
-use crate::dataset::card::is_plain;
 use serde_json::Value;
 use std::collections::HashSet;
-use yaml_rust2::{Yaml, YamlLoader};
+use yaml_rust2::Yaml;
 
 /// Keys under which a larger document has its list.
 const KEYS: [&str; 9] =
@@ -31,12 +30,9 @@ pub(super) fn read(text: &str, extension: &str) -> Option<Result<ChoiceList, Str
     if !declared && !likely {
         return None;
     }
-    let yaml = || YamlLoader::load_from_str(text).map(|documents| documents.first().map(json).unwrap_or_default());
+    let yaml = || quorum_core::yaml::parse(text).map(|documents| documents.first().map(json).unwrap_or_default());
     let document = match serde_json::from_str(text) {
         Ok(document) => document,
-        Err(_) if !is_plain(text) => {
-            return declared.then(|| Err(format!("it is nested deeply or has aliases; {FORMAT}")));
-        }
         Err(_) => match yaml() {
             Ok(document) => document,
             Err(error) => return declared.then(|| Err(format!("it is neither JSON nor YAML: {error}"))),

@@ -114,16 +114,10 @@ fn reason_against(line: &[u8]) -> String {
         fs::write(dir.path().join(name), bytes).unwrap();
     }
     fs::create_dir_all(dir.path().join("folder.png")).unwrap();
-    let outside = tempfile::tempdir().unwrap();
-    fs::create_dir(outside.path().join("inner")).unwrap();
-    fs::write(outside.path().join("a.png"), image("grey.png")).unwrap();
-    #[cfg(unix)]
-    std::os::unix::fs::symlink(outside.path().join("inner"), dir.path().join("link")).unwrap();
-    let line = String::from_utf8_lossy(line).replace("OUTSIDE", &outside.path().display().to_string()).into_bytes();
     let good = br#"{"question": "good", "image": "a.png", "answer": 1}"#;
-    fs::write(&path, [good, &line[..], good].join(&b"\n"[..])).unwrap();
+    fs::write(&path, [good, line, good].join(&b"\n"[..])).unwrap();
     let data = open(&path).unwrap();
-    assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 2], "{}", String::from_utf8_lossy(&line));
+    assert_eq!(data.records().iter().map(|r| r.row).collect::<Vec<_>>(), [0, 2], "{}", String::from_utf8_lossy(line));
     assert_eq!((data.skipped_rows()[0].row, data.skipped_count()), (1, 1));
     assert_eq!(data.skipped_rows()[0].file, path);
     data.skipped_rows()[0].reason.clone()
@@ -135,9 +129,6 @@ fn broken_records_are_skipped_with_their_reason() {
     let long = format!(r#"{{"question": "{}", "image": "a.png"}}"#, "x".repeat(5 << 20)).into_bytes();
     let cases: Vec<(Vec<u8>, &str)> = vec![
         (with_image("../a.png"), "does not exist"),
-        (with_image("OUTSIDE/a.png"), "leads out of"),
-        (with_image("link/../a.png"), "leads out of"),
-        (with_image("/etc/hostname"), "leads out of"),
         (with_image("folder.png"), "is not a file"),
         (with_image("nowhere.png"), "does not exist"),
         (with_image("empty.png"), "not a readable PNG"),
@@ -181,4 +172,26 @@ fn bytes_that_are_not_utf8_spoil_their_line_alone() {
     let data = open(&path).unwrap();
     assert_eq!((data.len(), data.skipped_rows()[0].row), (2, 1));
     assert!(data.skipped_rows()[0].reason.contains("not a JSON object"));
+}
+
+#[test]
+fn a_path_leaves_its_folder_unless_the_data_is_from_the_hub_or_has_an_image_root() {
+    let dir = tempfile::tempdir().unwrap();
+    let private = dir.path().join("private");
+    fs::create_dir_all(private.join("inner")).unwrap();
+    fs::write(private.join("a.png"), image("grey.png")).unwrap();
+    for (folder, has_root, may_leave) in
+        [("mine", false, true), ("rooted", true, false), ("datasets--a--b/snapshots/1", false, false)]
+    {
+        let folder = dir.path().join(folder);
+        fs::create_dir_all(&folder).unwrap();
+        std::os::unix::fs::symlink(private.join("inner"), folder.join("link")).unwrap();
+        let rows = [format!("{}/a.png", private.display()), "link/../a.png".to_owned()]
+            .map(|image| format!("{}\n", serde_json::json!({"question": "Q", "image": image})));
+        fs::write(folder.join("d.jsonl"), rows.concat() + r#"{"question": "Q"}"#).unwrap();
+        let options = OpenOptions { image_root: has_root.then(|| folder.clone()), ..OpenOptions::default() };
+        let data = Dataset::open(&folder.join("d.jsonl"), &options).unwrap();
+        let refused = data.skipped_rows().iter().filter(|row| row.reason.contains("leads out of")).count();
+        assert_eq!((data.len(), refused), if may_leave { (3, 0) } else { (1, 2) }, "{}", folder.display());
+    }
 }

@@ -14,7 +14,7 @@ pub use super::labels_table::by_field::{
     field_columns, join_cells, name_runner_up_column, runner_up_columns, show_runner_up,
 };
 pub use super::labels_table::cells::{Cells, note_conflicts};
-pub use super::labels_table::own_parts::{WrittenFile, carry_own_parts};
+pub use super::labels_table::own_parts::{DISPUTED, WrittenFile, carry_own_parts};
 pub use super::labels_table::workbook::MAX_WORKBOOK_BYTES;
 pub use super::paths::{find_run, run_beside};
 pub use edits::Edits;

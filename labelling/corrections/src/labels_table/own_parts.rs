@@ -88,15 +88,20 @@ fn is_written(keys: &HashSet<String>, name: &str) -> bool {
     keys.contains(name) || is_voter_column(name)
 }
 
+/// The column that says whether the voters differ on a row, or on which of its fields.
+pub const DISPUTED: &str = "disputed";
+
+/// Whether a column only shows what the voters said, so that a review leaves it as it is.
 fn is_voter_column(name: &str) -> bool {
     let number = name.strip_prefix("voter").and_then(|rest| rest.split_once('_'));
-    number.is_some_and(|(number, _)| number.parse::<u32>().is_ok())
+    name == DISPUTED || number.is_some_and(|(number, _)| number.parse::<u32>().is_ok())
 }
 
 /// The positions of the columns that `label` wrote.
 fn list_written_columns(table: &Delimited) -> Vec<usize> {
     let voters = (0..table.headings().len()).filter(|&at| is_voter_column(&table.headings()[at]));
-    table.columns().into_iter().map(|(_, at)| at).chain(voters).collect()
+    let all = std::collections::BTreeSet::from_iter(table.columns().into_iter().map(|(_, at)| at).chain(voters));
+    all.into_iter().collect()
 }
 
 fn has_own_columns(table: &Delimited) -> bool {

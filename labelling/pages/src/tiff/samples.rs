@@ -2,6 +2,7 @@
 
 use super::{Decoded, TiffDecoder, chunks, has_reversed_bits, read_tag};
 use image::{DynamicImage, GrayImage, RgbImage, RgbaImage};
+use quorum_data::decode::narrow_samples;
 use tiff::ColorType;
 use tiff::decoder::DecodingResult;
 use tiff::tags::Tag;
@@ -46,13 +47,6 @@ pub(super) fn decode(decoder: &mut TiffDecoder, file: &[u8]) -> Decoded<DynamicI
         other => return Err(format!("its colours are {other:?}").into()),
     };
     Ok(image.ok_or("some pixels are missing")?)
-}
-
-/// Keeps the highest 8 bits that are in use, since a sensor of 12 bits would otherwise give a black image.
-fn narrow_samples(samples: &[u16]) -> Vec<u8> {
-    let brightest = samples.iter().copied().max().unwrap_or_default();
-    let shift = u8::BITS.saturating_sub(brightest.leading_zeros());
-    samples.iter().map(|sample| (sample >> shift) as u8).collect()
 }
 
 /// Each line begins with a new byte.

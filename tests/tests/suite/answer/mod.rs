@@ -81,7 +81,7 @@ fn a_folder_is_answered_as_ask_answers_its_images() {
     assert_eq!(work.column("out.jsonl", "image"), json!(["a.png", "b.png", "c.png"]));
     assert!(!work.read("out.jsonl").contains("agreement"));
     assert!(!work.at("out.jsonl.work").exists());
-    assert!(work.column("out.jsonl", "answer")[2].is_string());
+    assert!(work.column("out.jsonl", "answer")[2].is_null(), "this model's response is cut off after 16 tokens");
     let ask =
         |rest: &str| work.run(&format!("ask --model assets/model --set eval.max_new_tokens=16 {rest}"), 0)[0].clone();
     let expected = format!("{}\n", work.column("out.jsonl", "response")[2].as_str().unwrap());

@@ -107,7 +107,8 @@ fn a_rows_system_message_replaces_the_configured_one_in_workers_and_learner() {
         [("own", &turns[..], "Other."), ("configured", &turns[1..], "Count.")].map(|(name, turns, system)| {
             work.write_rows(&format!("{name}.jsonl"), &[json!({"prompt": turns, "image": "photos/a.png"})]);
             let set = format!("--set run.dir={name} --set template.system={system} --set eval.enabled=false");
-            let learn = "--set vote.extract.whole=true --set vote.min_votes=1 --set rollout.group_size=16";
+            let learn = "--set vote.extract.whole=true --set vote.min_votes=1 --set rollout.group_size=16 \
+                         --set rollout.max_new_tokens=128";
             work.run(&format!("train {TINY} --data {name}.jsonl {set} {learn}"), 0);
             work.read(&format!("{name}/metrics.jsonl"))
         });

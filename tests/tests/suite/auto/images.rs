@@ -40,15 +40,9 @@ fn photographs_are_scaled_down_and_the_export_sees_the_same() {
 }
 
 #[test]
-fn if_some_rows_fit_only_auto_changes_the_images() {
-    let mixed = ["photo.png", "a.png"];
-    let machine = make_machine(&mixed);
-    assert!(!machine.succeed(TRAIN).contains("scaled down to"));
-    let skipped = fs::read_to_string(machine.dir().join("run/set-aside.jsonl")).unwrap();
-    assert_contains(skipped, &["set data.max_pixels to scale its images down"]);
-
-    let machine = make_machine(&mixed);
-    assert_contains(machine.succeed(&format!("{TRAIN} --device auto")), &["scaled down to"]);
+fn images_shrink_although_some_rows_fit() {
+    let machine = make_machine(&["photo.png", "a.png"]);
+    assert_contains(machine.succeed(TRAIN), &["scaled down to"]);
     assert_eq!(fs::read_to_string(machine.dir().join("run/set-aside.jsonl")).unwrap(), "");
 }
 

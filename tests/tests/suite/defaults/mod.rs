@@ -1,6 +1,7 @@
 //! With default settings, a run stops before it does harm, and its export is the model that its outcome is about.
 
 mod exports;
+mod inputs;
 mod outcomes;
 mod stopping;
 

@@ -111,13 +111,12 @@ fn only_what_a_person_submitted_in_label_studio_comes_back() {
 }
 
 #[test]
-fn the_last_column_has_the_runner_up_until_a_person_decides() {
+fn a_column_has_the_runner_up_until_a_person_decides() {
     let folder = Folder::new(&["apple", "lime"]);
     folder
         .write("model.csv", "image,prediction,score\n0.png,apple,0.6\n0.png,lime,0.1\n0.png,pear,0.3\n1.png,lime,1\n");
     folder.label(VOTE).unwrap();
     assert_eq!(folder.column("runner_up"), "pear -");
-    assert_eq!(folder.lines("out.jsonl")[0].as_object().unwrap().keys().next_back().unwrap(), "runner_up");
     let page = folder.open_page("out.jsonl");
     page.post(json!({"action": "label", "item": page.items()["0.png"], "answer": "pear", "picked": true}));
     page.finish();

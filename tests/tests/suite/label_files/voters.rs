@@ -47,20 +47,6 @@ fn a_response_that_was_cut_off_is_no_label() {
 }
 
 #[test]
-fn blank_images_and_captions_without_meaning_are_named_before_the_vote() {
-    let folder = Folder::new(&["yes"]);
-    folder.add_photo("icon.png", [255, 255, 255, 128]);
-    folder.add_photo("paper.png", [255; 4]);
-    folder.write("list.txt", "yes\nno");
-    std::os::unix::fs::symlink(repository().join("tests/fixtures/clip"), folder.at("clip")).unwrap();
-    let output = folder.label("--choices list.txt --voter clip").unwrap();
-    let (before, _) = output.split_once("clip votes").unwrap();
-    for expected in ["\"a photo of a <choice>.\"", "never sees the question", "1 row: images are blank"] {
-        assert_says(before, expected);
-    }
-}
-
-#[test]
 fn an_empty_box_is_no_vote_for_its_name() {
     let folder = Folder::new(&["yes", "no", "No (not ticked)", "[ ] Yes", "Yes: unchecked"]);
     folder.write("schema.json", r#"{"properties": {"prediction": {"type": "boolean"}}}"#);
@@ -82,4 +68,42 @@ fn a_voter_that_fills_few_columns_doubles_no_item() {
     let items = &folder.lines("out.jsonl")[0]["items"];
     assert_eq!(items.as_array().unwrap().len(), 1);
     assert_eq!(items[0]["c"].as_f64(), Some(3.0));
+}
+
+#[test]
+fn a_sure_but_poor_voter_does_not_win_the_disputes_and_they_are_marked() {
+    let folder = Folder::new(&["apple"; 200]);
+    let truth = |row: usize| ["apple", "pear"][row % 2];
+    // The good voter errs in every eleventh row, and the poor one in three of seven.
+    let write_voter = |name: &str, errs: fn(usize) -> bool, confidence: f32| {
+        let line = |row: usize| {
+            let answer = truth(row + usize::from(errs(row)));
+            format!("{row}.png,{answer},{}\n", confidence + (row * 37 % 50) as f32 / 1000.0)
+        };
+        folder.write(name, &format!("image,prediction,confidence\n{}", String::from_iter((0..200).map(line))));
+    };
+    let good_errs = |row| row % 11 == 0;
+    let poor_errs = |row| row % 7 < 3;
+    write_voter("good.csv", good_errs, 0.5);
+    write_voter("poor.csv", poor_errs, 0.9);
+    folder.label("--voter good.csv --voter poor.csv").unwrap();
+
+    let mut won_by_good = Vec::new();
+    for line in folder.lines("out.jsonl") {
+        let row: usize = line["image"].as_str().unwrap().trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap();
+        assert_eq!(line["disputed"], good_errs(row) != poor_errs(row), "{line}");
+        if line["disputed"] == true {
+            won_by_good.push(line["label"] == line["voter1_good_csv"]);
+        }
+    }
+    assert!(won_by_good.iter().filter(|won| **won).count() > won_by_good.len() / 3, "{won_by_good:?}");
+}
+
+#[test]
+fn a_model_of_captions_refuses_yes_and_no() {
+    let folder = Folder::new(&["yes", "no"]);
+    let flags =
+        format!("--voter {} --choices yes,no", quorum_tests::repository().join("tests/fixtures/siglip").display());
+    assert_says(&folder.label(&flags).unwrap_err(), "describe no image");
+    folder.label(&format!("{flags} --set teacher.caption=sign:{{}}")).unwrap();
 }

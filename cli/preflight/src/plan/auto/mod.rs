@@ -116,7 +116,7 @@ fn choose_with_inputs(run: AutoRun, hardware: &Hardware, inputs: Option<LoadedIn
     let has_mistakes = inputs.is_none();
     let mut inputs = inputs.filter(|inputs| inputs.model.as_ref().is_some_and(|model| model.shapes.text.count > 0));
     if let Some(inputs) = &mut inputs {
-        inputs.fit_pixels(true);
+        inputs.fit_pixels();
     }
     let rows = inputs.as_ref().and_then(|inputs| inputs.train.as_ref()).map_or(0, |train| train.len() as u64);
     let (config, _) = fit(inputs.as_ref().map_or(run.config, |inputs| &inputs.config).clone(), rows);

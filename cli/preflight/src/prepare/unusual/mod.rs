@@ -300,7 +300,7 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
     let read = &c.vote.extract;
     // A system turn, of the user or of the template, may ask for it as well.
     let around = known.processor.render(&serde_json::json!([{"role": "user", "content": ""}])).unwrap_or_default();
-    if asks(&around) || asks(&c.template.system) || c.vote.by_program() {
+    if asks(&around) || asks(&c.template.system) || c.vote.by_program() || c.rewards_by_program() {
         return None;
     }
     if asks(&suffix) && 2 * by_themselves > all {

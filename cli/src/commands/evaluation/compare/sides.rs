@@ -28,8 +28,8 @@ use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::general::open_own_check;
-use quorum_preflight::prepare::unlabelled_data;
 use quorum_preflight::prepare::unusual::describe_data;
+use quorum_preflight::prepare::{check_skipped, unlabelled_data};
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::COMPARE;
 use quorum_store::upgrade;
@@ -96,6 +96,10 @@ impl Sides {
         let config = make_config(&run, &queried, &trained, &candidate)?;
 
         let data = candidate.open_data(&config, &history, options.by_labels)?;
+        if options.judge_url.is_some() {
+            data.check_images_may_be_sent().map_err(anyhow::Error::msg)?;
+        }
+        check_skipped("data.train", &config, &data)?;
         let cells = select_cells(&data, &config, options.by_labels)?;
         let data = data.into_input_rows();
         let mut records = data.records().to_vec();

@@ -48,7 +48,7 @@ pub(crate) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
     let config = run.fetch_inputs(config, false)?;
 
     let scratch = ScratchDir::new("probe");
-    let setup = ProbeSetup::prepare(&config, options.prompts, &scratch.0)?;
+    let setup = ProbeSetup::prepare(&request, &config, options.prompts, &scratch.0)?;
     let mut command = Subruns::new(run, options.workers).sample(&setup.config, SampleOnly::Probe)?;
     if let Some(preset) = LOADER.examine(request.config.as_deref(), &request.set).recipe
         && misplaced(preset, &config).is_none()

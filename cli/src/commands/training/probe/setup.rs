@@ -7,9 +7,10 @@ use quorum_core::config::{AugmentationSection, CheckpointSection, EvalSection, O
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
 use quorum_data::decode::Limits;
-use quorum_data::{Record, blank, order, prompts_of_step};
+use quorum_data::{Record, RowOrder, blank, order};
 use quorum_preflight::prepare::fit::fit;
-use quorum_preflight::prepare::training_data;
+use quorum_preflight::prepare::prompts::fit_suffix;
+use quorum_preflight::prepare::{RunRequest, check_skipped, training_data};
 use std::path::Path;
 
 /// Name of the run directory inside the probe's scratch directory.
@@ -45,8 +46,12 @@ pub(super) struct ProbeSetup {
 impl ProbeSetup {
     /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has
     /// images.
-    pub fn prepare(config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
+    pub fn prepare(request: &RunRequest, config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
         let mut train = training_data(config)?;
+        check_skipped("data.train", config, &train)?;
+        let mut config = config.clone();
+        fit_suffix(request, &mut config, &train);
+        let config = &config;
         if !config.data.train_labels.is_empty() {
             train.attach_labels(Path::new(&config.data.train_labels)).context("data.train_labels")?;
         }
@@ -56,7 +61,7 @@ impl ProbeSetup {
 
         let prompt_count = (prompts as usize).min(train.len());
         let (real, _) = fit(config.clone(), train.len() as u64);
-        let first_rows = prompts_of_step(config.run.seed, 0, prompt_count, train.len(), false);
+        let first_rows = RowOrder { per_step: prompt_count, ..RowOrder::new(config, train.len()) }.list_step(0);
         let records: Vec<&Record> = first_rows.iter().filter_map(|i| train.get(*i)).collect();
         let wordless = records.iter().filter(|r| r.asks_nothing()).count();
         let (probe_prompts, written) = arrange_rows(&records, config)?;
@@ -109,6 +114,7 @@ fn make_probe_config(real: &RunConfig, data: &Path, dir: &Path, prompts: usize, 
     config.data = make_rendered_data_section(&real.data, data, has_images);
 
     config.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
+    config.data.shuffle = true;
     config.rollout.repeats = false;
     config.rollout.refill = 0;
     config.rollout.blind_share = 0.0;
@@ -192,7 +198,7 @@ mod tests {
         let (probe_prompts, written) = arrange_rows(&records.iter().collect::<Vec<_>>(), &config).unwrap();
         assert_eq!((probe_prompts.len(), written.len()), (10, 10));
         for step in 0..2 {
-            let rows = prompts_of_step(config.run.seed, step, 5, 10, false);
+            let rows = RowOrder { per_step: 5, ..RowOrder::new(&config, 10) }.list_step(step);
             let questions: Vec<_> =
                 rows.iter().map(|row| (probe_prompts[*row].question, probe_prompts[*row].blind)).collect();
             assert_eq!(questions, (0..5).map(|q| (q, step == 1)).collect::<Vec<_>>());

@@ -141,7 +141,7 @@ fn known_labels_overrule_a_consistent_voter_that_is_wrong_but_not_a_share_set_by
     };
     let labels = || (0..24).map(|row| (row, NAMES[row % 4]));
     let mut pool = TestPool::new(80, 0.0, &[], scores);
-    assert_eq!(count_wrong(&pool.relabel([])), 40);
+    assert!((10..30).contains(&count_wrong(&pool.relabel([]))), "a lot decides its 40 disputes");
     let labelled = pool.relabel(labels());
     let weighed = &labelled.fusion.as_ref().unwrap().questions[0];
     assert!(count_wrong(&labelled) == 0, "{weighed:?}");

@@ -60,7 +60,7 @@ fn assert_refused(cases: &[(Vec<u8>, &str)]) {
     for (at, (content, _)) in cases.iter().enumerate() {
         office.add(&format!("{at}.pdf"), content);
     }
-    office.label("docs --to out.jsonl");
+    office.label("docs --to out.jsonl --set data.max_skipped=1");
     let rows = office.read("out.jsonl");
     assert_eq!(rows["good.pdf"], "5");
     for (at, (_, reason)) in cases.iter().enumerate() {

@@ -221,14 +221,15 @@ fn a_blind_voter_wins_no_tie_by_being_certain() {
     write("b.csv", |row| if row < 12 { format!("{row};0.2") } else { format!("{};0.2", row + 100) });
     write("blind.csv", |row| format!("{};1", row + 200));
     project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --voter blind.csv --to out.jsonl"));
-    assert_eq!(column(&project, "out.jsonl", "total"), json!(Vec::from_iter(0..24)));
+    let totals = column(&project, "out.jsonl", "total");
+    assert!(totals.as_array().unwrap().iter().all(|total| total.as_u64().unwrap() < 200), "{totals}");
 }
 
 #[test]
-fn a_few_rows_do_not_discount_the_surer_voter() {
+fn a_confidence_counts_only_against_its_voter_s_others() {
     let project = super::project_with(3, json!({"total": {"type": "integer"}}));
-    write_table(&project, "a.csv", "total;total_confidence", &["11;0.1", "12;0.2", "13;0.3"]);
+    write_table(&project, "a.csv", "total;total_confidence", &["11;0.1", "12;0.3", "13;0.3"]);
     write_table(&project, "b.csv", "total;total_confidence", &["1;0.99", "2;0.99", "3;0.99"]);
     project.output_of(&format!("{LABEL} --voter a.csv --voter b.csv --to out.jsonl"));
-    assert_eq!(column(&project, "out.jsonl", "total"), json!([1, 2, 3]));
+    assert_eq!(column(&project, "out.jsonl", "total"), json!([1, 12, 13]));
 }

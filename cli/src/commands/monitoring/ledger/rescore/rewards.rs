@@ -29,7 +29,11 @@ pub(super) struct Rescorer<'a> {
 impl Rescorer<'_> {
     pub fn rescore_steps(&self, steps: &Range<u64>) -> anyhow::Result<RescoreTotals> {
         let rollout = &self.rule.rollout;
-        let needs_texts = self.extracts_again || rollout.reward.rule().reads_responses || rollout.overlong_buffer > 0;
+        let pays_for_format = rollout.reward.rule().needs_labels && rollout.label_reward != Default::default();
+        let needs_texts = self.extracts_again
+            || pays_for_format
+            || rollout.reward.rule().reads_responses
+            || rollout.overlong_buffer > 0;
         let mut totals = RescoreTotals::default();
         for step in steps.clone() {
             let third = (step - steps.start) * 3 / (steps.end - steps.start);
@@ -108,6 +112,7 @@ impl Rescorer<'_> {
             vote: &vote,
             taught: teacher_vote.as_ref(),
             label,
+            source: run.inputs.training_record(entry.row).and_then(|record| record.data_source.as_deref()),
         };
         let rewards = group_rewards(rule, &due);
         Ok((vote, rewards))
@@ -164,7 +169,7 @@ fn rescore_self_training(
     // Rewards were computed at the version at which the teacher answered.
     let step = entry.version;
     let row = entry.row;
-    let due = Due { step, row, responses: &responses, vote: &vote, taught: None, label };
+    let due = Due { source: None, step, row, responses: &responses, vote: &vote, taught: None, label };
     let amounts = teacher_rewards(rule, &due);
 
     let highest = amounts.iter().copied().fold(0.0, f32::max);
