@@ -86,7 +86,7 @@ pub struct RunOptions {
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// Reward responses with a Python function, written as for EasyR1, verl or TRL. Repeatable, each with a weight as
-    /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). The name of a built-in reward works too.
+    /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). Or name one built-in reward instead.
     #[arg(long, value_name = "FILE.py:FUNCTION")]
     pub reward: Vec<String>,
     /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT, verl or TRL. Their KEY=VALUE arguments may follow as

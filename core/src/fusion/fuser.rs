@@ -14,7 +14,7 @@ const MIN_TRUST: f32 = 0.01;
 pub struct Fuser {
     pub weighing: Weighing,
     pub suspects: Vec<Suspect>,
-    /// Whether neither the evidence nor the user says which voter is better.
+    /// Whether nothing in the ballots shows which voter is better.
     pub is_undecided: bool,
     guards: Guards,
 }
@@ -51,8 +51,7 @@ impl Fuser {
         fuser.note_copies(&measured, &varying, fixed);
         let overruled = if one_question { fuser.note_coarse(&measured, &varying, fixed) } else { Vec::new() };
         let has_evidence = fuser.weighing.evidence == Evidence::Consistency && fuser.weighing.doubt.is_none();
-        let is_set_by_hand = fixed.iter().flatten().any(|&share| share > 0.0);
-        fuser.is_undecided = !has_evidence && !is_set_by_hand && overruled.is_empty();
+        fuser.is_undecided = !has_evidence && overruled.is_empty();
         fuser.guards = Guards::new(&fuser.weighing, fixed, overruled);
         fuser
     }

@@ -227,8 +227,9 @@ fn attach_reward_labels(config: &RunConfig, train: &mut Dataset) -> Result<(), P
     let share = format!("{labelled} of {} rows have a label; reward {:?} needs all", train.len(), rule.name);
     Err(PrepareError::Unfit(if file.is_empty() {
         format!(
-            "data.train: {share}. Name their column with data.answer_column, or their file with data.train_labels; \
-             for GRPO without labels, use --recipe mm_upt"
+            "data.train: {share}, and looks for them in the column `{}`. Name their column with data.answer_column, or \
+             their file with data.train_labels; for GRPO without labels, add --reward majority",
+            config.data.answer_column
         )
     } else {
         format!("data.train_labels {file}: {share}")

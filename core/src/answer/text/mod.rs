@@ -3,6 +3,8 @@
 
 mod plural;
 
+use unicode_normalization::UnicodeNormalization;
+
 /// Punctuation that separates words, unless it is part of a number.
 const PUNCTUATION: &str = ".,;:!?\"`*_-/\\|()[]{}“”„«»‹›…—‐‑•·¡¿。，、；：！？（）「」『』《》【】،؟।";
 /// Dropped without splitting the word.
@@ -12,7 +14,8 @@ const SYMBOLS: &str = "+=<>%&#^$€£°×÷";
 
 /// The key; `None` if the answer is only punctuation.
 pub(super) fn key(answer: &str) -> Option<String> {
-    let lower = answer.to_lowercase().replace(['−', '–'], "-").replace("\\text{", "{");
+    let composed = String::from_iter(answer.nfc());
+    let lower = composed.to_lowercase().replace(['−', '–'], "-").replace("\\text{", "{");
     let tokens: Vec<&str> = lower.split_whitespace().collect();
     let retained = tokens.iter().enumerate().filter(|(i, token)| !is_article(token, tokens.get(i + 1).copied()));
     let plain: Vec<String> = retained.map(|(_, token)| without_punctuation(token)).collect();
@@ -64,4 +67,14 @@ fn without_punctuation(token: &str) -> String {
 /// Whether the text starts with a single letter.
 fn is_initial(text: &str) -> bool {
     text.chars().take(2).take_while(char::is_ascii_alphabetic).count() == 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_accent_may_be_a_character_of_its_own() {
+        assert_eq!(key("Cafe\u{301}").as_deref(), Some("café"));
+    }
 }

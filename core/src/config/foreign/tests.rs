@@ -257,3 +257,13 @@ fn every_combined_key_is_read() {
         assert!(source.contains(&format!("\"{}\"", alias.name)), "{}", alias.name);
     }
 }
+
+#[test]
+fn a_dictionary_on_the_command_line_needs_no_spaces() {
+    let overrides =
+        ["++worker.actor.optim={lr:3e-5}", "worker.reward.reward_function_kwargs={weight:0.5,mode:'a,b:c'}"];
+    let config = read(EASY_R1, &overrides).config;
+    assert_eq!(config.optim.learning_rate, 3e-5);
+    let kwargs: serde_json::Value = serde_json::from_str(&config.rollout.reward_kwargs).unwrap();
+    assert_eq!(kwargs, serde_json::json!({"weight": 0.5, "mode": "a,b:c"}));
+}

@@ -142,6 +142,9 @@ impl Trainer {
             format!("an epoch includes the rows that fill no whole step, which {} leaves out", self.name()),
             "the hardware is chosen with --device and --workers".to_owned(),
         ];
+        if self == Self::Trl {
+            differences.push("a prompt that is plain text gets the chat template too".to_owned());
+        }
         if self == Self::MmUpt {
             differences.push(
                 "responses without an answer do not vote, and a tie goes to the first answer in sorted order; in \

@@ -1,7 +1,9 @@
 //! The values of a YAML file and of its overrides, by dotted path, as OmegaConf and Hydra read them.
 
+use crate::answer::pattern::pattern;
 use crate::config::overlay::MAX_KEY_BYTES;
 use crate::yaml;
+use regex::Captures;
 use serde_json::{Map, Value};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -40,7 +42,11 @@ impl Tree {
 
     /// Sets a path to the text of an override. Text that is no number, word, list or mapping of YAML stays as it is.
     pub fn set_text(&mut self, path: &str, text: &str) {
-        let documents = yaml::parse(text).unwrap_or_default();
+        // Unlike YAML, Hydra needs no space after a key of a dictionary.
+        let spaced = pattern!(r#"("[^"]*"|'[^']*')|([{,]\s*[\w.-]+):"#).replace_all(text, |found: &Captures| {
+            found.get(2).map_or_else(|| found[0].to_owned(), |key| format!("{}: ", key.as_str()))
+        });
+        let documents = yaml::parse(if text.starts_with('{') { &spaced } else { text }).unwrap_or_default();
         let is_marked = text.starts_with(['[', '{', '"', '\'']);
         let parsed = documents.first().and_then(to_json).filter(|value| match value {
             Value::String(_) | Value::Array(_) | Value::Object(_) => is_marked,

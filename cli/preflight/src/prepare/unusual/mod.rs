@@ -103,7 +103,9 @@ fn ungated(c: &RunConfig) -> Option<String> {
             "rollout.reward_functions has no effect: it is for rollout.reward = \"function\"",
         ),
         (
-            c.rollout.ground_truth != GroundTruth::Label && reward != RewardSource::Function,
+            c.rollout.ground_truth != GroundTruth::Label
+                && reward != RewardSource::Function
+                && (reward, c.rollout.ground_truth) != (RewardSource::Majority, GroundTruth::Majority),
             "rollout.ground_truth has no effect: it is for reward functions (--reward)",
         ),
         (
