@@ -49,7 +49,7 @@ esac
 
 export PATH="$scratch/bin:$PATH" QUORUM_CACHE_DIR="$scratch/cache"
 train() {
-    timeout 600 coordinator --workers 1 --progress plain --set run.dir="$1" --set run.steps=2 --set rollout.prompts_per_step=8 \
+    timeout 600 coordinator --preset digits --workers 1 --progress plain --set run.dir="$1" --set run.steps=2 --set rollout.prompts_per_step=8 \
         --set teacher.every=1 --set eval.questions=8 --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 >&2 &&
         grep '"weights_sha256"' "$1/report.json"
 }

@@ -12,4 +12,5 @@ mod models;
 mod options;
 mod runs;
 pub mod show;
+mod trial;
 mod voters;

@@ -89,12 +89,12 @@
 
   function verdict() {
     for (const id of ['outcome', 'verdict']) {
-      const { level, line, finding, evidence, next, other_questions: other } = run[id], box = $(id);
+      const { level, line, finding, evidence, next, prompt, other_questions: other } = run[id], box = $(id);
       // A run without a method only answers questions, for example as a voter.
       box.hidden = !run.method;
       box.className = run[id].nothing_learned ? 'worse' : level;
       box.children[0].textContent = heading(run[id]);
-      box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), ...(other ? [h('small', null, 'Other questions: ' + other)] : []), h('small', null, 'Next: ' + next)] : []));
+      box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), ...(prompt ? [h('small', null, 'Prompt: ' + prompt)] : []), ...(other ? [h('small', null, 'Other questions: ' + other)] : []), h('small', null, 'Next: ' + next)] : []));
     }
     const v = run.verdict, headline = ['starting', 'healthy'].includes(v.level) ? run.outcome : v;
     $('reasons').replaceChildren(...v.reasons.slice(1).map((r) => h('li', null, r.text)));

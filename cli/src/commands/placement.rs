@@ -6,9 +6,12 @@ use crate::options::auto::{BUNDLED_REASON, Urgency, has_bundled_model};
 use crate::options::{RunOptions, values_of};
 use crate::runs::layout;
 use crate::runs::scratch::is_kept_on_loopback;
+use crate::trial::pending::is_pending;
 use anyhow::{bail, ensure};
-use quorum_cluster::gpus::{AUTO, parse_ordinal};
+use quorum_cluster::gpus::{self, AUTO, parse_ordinal};
 use quorum_cluster::logging::notify;
+use quorum_core::config;
+use quorum_preflight::plan::choose::Scope;
 use quorum_preflight::plan::gpus::Gpus;
 use quorum_store::rundir::{CONFIG, LEDGER};
 use quorum_store::upgrade::LOADER;
@@ -64,6 +67,9 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
     }
     check_device_names(&cli.run.device, matches!(cli.command, Some(Command::Plan(_))))?;
     cli.run.recognize_auto()?;
+    if should_take_gpus(cli) {
+        cli.run.begin_auto();
+    }
 
     let is_auto = cli.run.auto.is_some();
     match &cli.command {
@@ -89,6 +95,25 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// Whether the command leaves all choices to Quorum, on a machine that has free GPUs and the programs for them.
+fn should_take_gpus(cli: &Cli) -> bool {
+    let run = &cli.run;
+    let has_local_workers = match cli.command {
+        None | Some(Command::Train) => run.workers > 0,
+        Some(Command::Plan(_) | Command::Probe(_)) => run.hosts.is_empty(),
+        _ => false,
+    };
+    let is_placed = run.auto.is_some() || !run.device_flags().is_empty() || run.ranks.is_some() || run.int8;
+    if !has_local_workers || is_placed || run.resume.is_some() || gpus::require_vllm().is_err() {
+        return false;
+    }
+    let request = run.request();
+    let names_backend = config::list_given_keys(None, &request.set).contains("learner.backend");
+    let cards = gpus::find_cards().unwrap_or_default();
+    let usable = cards.iter().filter(|card| card.find_fault().is_none()).count();
+    Scope::find(&request) == Scope::Everything && !names_backend && usable >= run.workers.max(1) as usize
 }
 
 /// Only `plan` takes the description of another machine, such as `auto:8xH100-80GB`.
@@ -138,7 +163,7 @@ pub(super) fn find_named_run(cli: &Cli) -> Option<PathBuf> {
         Some(Command::Ask(options)) => cli.run.model.clone().or_else(|| options.words.first().map(PathBuf::from)),
         _ => None,
     };
-    dir.filter(|dir| dir.join(LEDGER).is_file())
+    dir.filter(|dir| dir.join(LEDGER).is_file() || is_pending(dir))
 }
 
 /// Whether `--workers` is on the command line. A child process does not record its options.

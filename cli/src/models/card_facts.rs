@@ -34,6 +34,7 @@ pub(super) fn collect_facts(
 
     Ok(Facts {
         steps: row.steps,
+        is_start_model: row.steps == 0,
         rollbacks: Rollbacks::from_points(points).all().to_vec(),
         samples: recovery.samples,
         weights_sha256: weights_sha256.to_owned(),

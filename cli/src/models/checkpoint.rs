@@ -69,6 +69,10 @@ fn find_best(run: &Path, history: &History) -> anyhow::Result<u64> {
 /// Returns the checkpoint of `step`. By default, that is the last good one. If none is good, it is the newest, which
 /// may be measured but must not be used: see [`refuse_ruined_run`].
 pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow::Result<(CheckpointRow, PathBuf)> {
+    if step == Some(0) {
+        // The start model has no checkpoint.
+        return Ok((CheckpointRow { name: String::new(), steps: 0, manifest: String::new() }, run.to_owned()));
+    }
     let name = shell::path(run);
     let rows = history.checkpoints();
     let Some(newest) = rows.first().map(|row| row.steps) else {
@@ -117,7 +121,8 @@ pub(crate) fn refuse_ruined_run(run: &Path, history: &History, findings: &Findin
 /// The digest that the ledger records for a checkpoint's weights.
 pub(crate) fn recorded_digest<'a>(history: &'a History, row: &CheckpointRow) -> &'a str {
     let step = history.steps.iter().find(|step| step.version == row.steps);
-    step.map_or("", |step| step.digest.as_str())
+    let start = history.meta.get("start_weights").filter(|_| row.steps == 0);
+    step.map(|step| &step.digest).or(start).map_or("", String::as_str)
 }
 
 /// Opens the start model at `path`, and fails if it has changed since the run began. `verb` is for the error message.

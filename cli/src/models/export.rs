@@ -78,7 +78,10 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         notify(&format!("writing the model of step {} …", row.steps));
     }
     let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, &config.train)?;
-    let weights = load_weights(&history, &config, &row, &dir, &parts)?;
+    let is_start_model = row.steps == 0;
+    ensure!(!is_start_model || !options.adapter, "step 0 is the start model, which has no adapter; remove --adapter");
+    let weights =
+        if is_start_model { checkpoint.load_weights()? } else { load_weights(&history, &config, &row, &dir, &parts)? };
 
     let mut facts = collect_facts(run, &history, &row, &config, &findings)?;
     facts.images = checkpoint.config.sees();
@@ -104,6 +107,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, &base, &extra)?;
     } else {
         let (mut checkpoint, merged_weights) = match audience {
+            _ if is_start_model => (checkpoint, weights),
             Audience::OwnEngine => quorum_model::adapter::merged_but_projector(checkpoint, &parts, &weights)?,
             _ => {
                 let merged = quorum_model::merged(&checkpoint, &parts, &weights)?;
@@ -111,8 +115,13 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
             }
         };
         let measure = |format| measure_retained(&checkpoint, &merged_weights, format);
+        let is_bf16 = |weight: &f32| weight.to_bits().trailing_zeros() >= 16;
         let mut dtype = options.dtype.map_or(SaveDtype::Bf16, SaveDtype::from);
-        if dtype == SaveDtype::Bf16 {
+        if is_start_model {
+            if options.dtype.is_none() && !merged_weights.iter().all(is_bf16) {
+                dtype = SaveDtype::F32;
+            }
+        } else if dtype == SaveDtype::Bf16 {
             let retained = measure(Half::Bf16)?;
             if options.dtype.is_none() && retained < ENOUGH_RETAINED {
                 dtype = SaveDtype::F32;
@@ -151,7 +160,7 @@ fn refuse_useless_model(run: &Path, findings: &Findings, step: u64) -> anyhow::R
     let run = shell::path(run);
     ensure!(
         outcome.level != Level::Worse,
-        "the model of run {run} was measured as worse: {}; keep the start model, or insist with --step {step}",
+        "the model of run {run} was measured as worse: {}; keep the start model (--step 0), or insist with --step {step}",
         outcome.in_brief()
     );
     let cause = if outcome.nothing_learned { format!(" ({})", outcome.line) } else { String::new() };

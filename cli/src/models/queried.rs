@@ -86,6 +86,10 @@ impl QueriedModel {
         Ok(())
     }
 
+    pub fn is_run(&self) -> bool {
+        self.run_dir.is_some()
+    }
+
     /// Whether the model is an export that brings its run's settings.
     pub fn is_export(&self) -> bool {
         self.options.model.as_ref().is_some_and(|dir| exported::has_settings(&dir.to_string_lossy()))

@@ -75,11 +75,12 @@ pub struct RunOptions {
     /// (teacher.known_labels).
     #[arg(long, value_name = "SOURCE")]
     pub known_labels: Vec<String>,
-    /// Bundled model, data and settings: digits-mm-upt for MM-UPT, or digits for self-training, the default when no
-    /// model, data or file is given. Not tuned for other models.
+    /// Bundled model, data and settings: digits-mm-upt for MM-UPT, the default when no model, data or file is given, or
+    /// digits for self-training. Not tuned for other models.
     #[arg(long, value_name = "NAME")]
     pub preset: Option<String>,
-    /// Training method: mm_upt (the default) or mm_upt_lora for MM-UPT, mm_upt_choices for multiple choice,
+    /// Training method. Without it, a short trial chooses the prompt, the images and the vote.
+    /// mm_upt is the paper's method and mm_upt_lora its small form; mm_upt_choices is for multiple choice,
     /// mm_upt_views for reading, adapt for short answers that recur, ensemble_replay or ensemble with --voter,
     /// ensemble_fields with --voter and --schema. For comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding,
     /// scpo, srlm, stic, genixer, distillation. Overrides --config.
@@ -118,7 +119,8 @@ pub struct RunOptions {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub group_seconds: Option<u64>,
     /// With auto, use this machine's GPUs through vLLM and PyTorch, with settings that fit them. Otherwise, devices to
-    /// assign in turn, e.g. cuda:0,cuda:1; cuda:0+cuda:1 splits one model across both. Default: the CPU.
+    /// assign in turn, e.g. cuda:0,cuda:1; cuda:0+cuda:1 splits one model across both. Default: the CPU, or auto
+    /// for `train` without --recipe or --config if vLLM is installed.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub device: Vec<String>,
     /// `Some` with `--device auto`, which leaves `device` empty.

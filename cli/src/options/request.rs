@@ -94,6 +94,7 @@ impl RunOptions {
             resume: self.resume.clone(),
             insecure: self.insecure,
             has_fixed_question: self.question.as_deref().is_some_and(|text| !wraps_question(text)),
+            decisions: Vec::new(),
         }
     }
 

@@ -39,6 +39,9 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     if let Some(known) = &facts.known_labels {
         voters::write_known_labels(&mut out, known);
     }
+    if facts.is_start_model {
+        return out;
+    }
     results::write_section(&mut out, config, facts);
     if let Some(result) = &facts.forgetting {
         forgetting::write_section(&mut out, result);
@@ -65,7 +68,7 @@ fn write_front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &
     );
     let relation = if facts.adapter { "adapter" } else { "finetune" };
     let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
-    for tag in list_method_tags(config) {
+    for tag in list_method_tags(config).into_iter().filter(|_| !facts.is_start_model) {
         let _ = writeln!(out, "- {tag}");
     }
     let _ = writeln!(out, "---\n");
@@ -92,11 +95,19 @@ fn list_method_tags(config: &RunConfig) -> Vec<&'static str> {
 
 fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &Facts) {
     let base = markdown(base);
-    let _ = writeln!(out, "# {base}, trained with Quorum\n");
     let outcome = &facts.outcome;
+    let prompt = if outcome.prompt.is_empty() { String::new() } else { format!("Prompt: {}.\n\n", outcome.prompt) };
+    if facts.is_start_model {
+        let _ = write!(
+            out,
+            "# {base}, with a prompt from Quorum\n\nThese are the base model's weights, **untrained**.\n\n{prompt}"
+        );
+        return;
+    }
+    let _ = writeln!(out, "# {base}, trained with Quorum\n");
     let _ = writeln!(
         out,
-        "Result: **{}**: {}.\n\n{}\n",
+        "Result: **{}**: {}.\n\n{prompt}{}\n",
         outcome.heading(),
         outcome.in_brief(),
         describe_method(config, facts.pool_steps)
@@ -216,7 +227,16 @@ mod tests {
         let gain = |change, low, high| Gain { change, interval: [low, high] };
         let greedy = gain(greedy[0], greedy[1], greedy[2]);
         let sampled = gain(mean, mean - 0.01, mean + 0.01);
-        Gains { greedy, mean: sampled, mean_cool: sampled, vote: sampled, valid: None, where_valid: None, reward: None }
+        Gains {
+            greedy,
+            mean: sampled,
+            mean_cool: sampled,
+            vote: sampled,
+            valid: None,
+            where_valid: None,
+            reward: None,
+            in_form: 0.0,
+        }
     }
 
     #[test]

@@ -182,7 +182,7 @@ impl Progress {
         state.noun = noun;
 
         let mut rows = start.train + start.questions;
-        if kind == SampleOnly::Probe {
+        if matches!(kind, SampleOnly::Probe | SampleOnly::Views) {
             // Its groups are further tasks on the same questions.
             rows = start.questions;
             state.tasks_per_question += start.train.div_ceil(rows.max(1)) as usize;

@@ -4,6 +4,7 @@
 use quorum_core::drift::Drift;
 use quorum_core::health::fields::FIELD_RULES;
 use quorum_core::health::{Health, Level, assess_with_fields};
+use quorum_preflight::prepare::decisions::{self, Decision};
 use quorum_store::findings::Findings;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
@@ -92,6 +93,9 @@ pub struct Report {
     /// How many of the start model's clear answers the policy lost. Absent unless the run learns from its own vote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drift: Option<Drift>,
+    /// The settings that Quorum chose, with their reasons.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub choices: Vec<Decision>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -159,6 +163,7 @@ pub fn report(
         groups_used: read_step_metric(history, "groups_used").reduce(|a, b| a + b),
         mismatch_nats_max: read_step_metric(history, "mismatch_nats").reduce(f64::max),
         known_labels: history.known_summary(),
+        choices: decisions::read(history),
     })
 }
 

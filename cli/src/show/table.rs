@@ -213,6 +213,7 @@ mod tests {
             sets: Vec::new(),
         };
         let report = Report {
+            choices: Vec::new(),
             warnings: Vec::new(),
             best: None,
             drift: None,

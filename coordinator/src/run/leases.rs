@@ -239,7 +239,17 @@ impl Actor {
         if let Err(e) = written.and_then(|()| self.dir.rewrite_evaluation_metrics(&all)) {
             tracing::warn!("{e}");
         }
+        let config = &self.inputs.config;
+        let learns_from_votes = self.inputs.sample_only.is_none() && config.learns_from_itself() && config.gates();
+        let vote_accuracy = metrics.vote;
         self.observed.evaluated(version, metrics, &self.dir);
+        if version == 0 && config.run.steps > 0 && learns_from_votes && vote_accuracy < 0.5 {
+            self.observed.note(format!(
+                "warning: the start model's vote is right on only {:.0} % of the test rows, so most votes that this \
+                 run learns from are probably wrong; a stronger model, --voter or labels would teach more",
+                100.0 * vote_accuracy
+            ));
+        }
     }
 
     /// Adds an answered question to its evaluation, and returns the ledger write.

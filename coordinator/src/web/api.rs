@@ -26,6 +26,7 @@
 //!
 //! An `outcome` has a `level` (`improved`, `worse`, `cannot_tell` or `not_measured`), a `line` with all figures, and
 //! `finding`, `evidence` and `next` for people. After a check for forgetting, it also has the line `other_questions`.
+//! If Quorum chose the prompt, the line `prompt` says what that gained.
 //! It has `nothing_learned: true` if no step had a group to train on. A `verdict` has `level`, `line` and `reasons`.
 //! Each reason has `rule`, `level`, `text` and the configuration `keys` to change.
 //!

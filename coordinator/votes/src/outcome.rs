@@ -82,6 +82,9 @@ pub struct Outcome {
     /// What changed on other questions than the task's. Empty if that was not checked.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub other_questions: String,
+    /// What the prompt gained without any training. Empty unless Quorum chose the prompt and the run has a test.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub prompt: String,
     /// Whether no step had anything to train on. `finding` is then the cause.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nothing_learned: bool,
@@ -103,6 +106,7 @@ impl Default for Outcome {
             evidence: "it was not tested on held-out rows; unlabelled ones will do".into(),
             next: "measure it with quorum compare RUN_DIR --data HELD_OUT".into(),
             other_questions: String::new(),
+            prompt: String::new(),
             nothing_learned: false,
             is_start_only: false,
         }
@@ -126,7 +130,7 @@ impl Outcome {
             outcome.line +=
                 &format!("; about {more:.0} more labels would show a change of {:.1} points", 100.0 * change);
         }
-        if let Some(format) = describe_format(&gains) {
+        if let Some(format) = describe_format(&gains).or_else(|| describe_gain_in_form(&gains)) {
             outcome.line += &format!("; {format}");
             outcome.evidence += &format!("; {format}");
         }
@@ -246,6 +250,7 @@ impl Outcome {
             return std::iter::once(self.to_string()).chain(other).collect();
         }
         let mut lines = vec![format!("{}: {}", self.heading(), self.finding), format!("evidence: {}", self.evidence)];
+        lines.extend((!self.prompt.is_empty()).then(|| format!("prompt: {}", self.prompt)));
         lines.extend(other);
         lines.push(format!("next: {}", self.next));
         lines
@@ -298,6 +303,15 @@ fn describe_format(gains: &Gains) -> Option<String> {
     };
     let verb = if valid.change < 0.0 { "has fallen" } else { "rose" };
     Some(format!("the share of valid JSON {verb} by {:.1} points, and {content}", 100.0 * valid.change.abs()))
+}
+
+/// Says so if most of a clear gain is one that a prompt might bring too.
+fn describe_gain_in_form(gains: &Gains) -> Option<String> {
+    let is_mostly_form = gains.greedy.interval[0] > 0.0 && 2.0 * gains.in_form > gains.greedy.change;
+    let points = 100.0 * gains.in_form.min(gains.greedy.change);
+    is_mostly_form.then(|| {
+        format!("{points:.1} points come from shorter or newly readable answers, which a prompt alone may give")
+    })
 }
 
 /// What it would take to detect a change with 80 % power.

@@ -11,6 +11,8 @@ pub enum SampleOnly {
     Rollouts,
     /// The same, with the warnings that a training run would print, and an evaluation of the first step's questions.
     Probe,
+    /// A probe without those warnings, which shows whether views change the vote.
+    Views,
     /// The greedy response to each question of `data.train`.
     Greedy,
     /// The same, and `eval.samples` sampled responses.
@@ -25,7 +27,7 @@ impl SampleOnly {
     /// The task kinds sampled for each question outside of steps.
     pub fn task_kinds(self) -> &'static [TaskKind] {
         match self {
-            Self::Evaluation | Self::Probe => &TaskKind::EVALUATION,
+            Self::Evaluation | Self::Probe | Self::Views => &TaskKind::EVALUATION,
             Self::Rollouts => &[],
             Self::Greedy | Self::Ballots => &[TaskKind::EvalGreedy],
             Self::Vote | Self::SampledBallots => &[TaskKind::EvalGreedy, TaskKind::EvalSampled],

@@ -20,7 +20,7 @@ pub fn find_option_orders(record: &Record, data: &DataSection) -> Option<OptionO
 
 impl RunInputs {
     pub fn is_probe(&self) -> bool {
-        self.sample_only == Some(SampleOnly::Probe)
+        matches!(self.sample_only, Some(SampleOnly::Probe | SampleOnly::Views))
     }
 
     /// Whether tasks of this kind rotate the options of the questions that have any.

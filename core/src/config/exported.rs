@@ -11,7 +11,7 @@ use toml::Table;
 pub const FILE: &str = "quorum.json";
 
 /// The keys that are written and read. A model may come from anyone, so none of them names a file or a command.
-const KEYS: [&str; 18] = [
+pub const KEYS: [&str; 18] = [
     "template.system",
     "template.thinking",
     "data.template",

@@ -35,7 +35,7 @@ const PLAIN: Loader = Loader { rewrite: |_, _| Ok(()) };
 
 impl Loader {
     /// Merges defaults, recipe, a file and `key=value` overrides, and validates the result. The bundled recipe applies
-    /// only if it is requested (`preset=digits`) or if no file, model or data is given, so it never affects another
+    /// only if it is requested (`preset=NAME`) or if no file, model or data is given, so it never affects another
     /// model or data set implicitly.
     ///
     /// # Errors
@@ -62,11 +62,12 @@ impl Loader {
 
     /// Like [`Self::load`], but returns a best-effort configuration with its recipe and all errors instead of failing.
     pub fn examine(self, file: Option<&Path>, overrides: &[String]) -> Examined {
-        let Gathered { config, recipe, method, mistakes, remarks, prompt_files } =
+        let Gathered { config, recipe, method, mistakes, remarks, prompt_files, is_foreign } =
             gather(BaseSettings::Given(file), overrides, self.rewrite);
         let foreign::Remarks { notes, without_effect } = remarks;
         let mistakes = mistakes.iter().flat_map(ConfigError::mistakes).collect();
-        Examined { config: config.unwrap_or_default(), recipe, method, mistakes, notes, without_effect, prompt_files }
+        let config = config.unwrap_or_default();
+        Examined { config, recipe, method, mistakes, notes, without_effect, prompt_files, is_foreign }
     }
 }
 
@@ -137,6 +138,8 @@ pub struct Examined {
     pub without_effect: Vec<String>,
     /// The files that prompts were read from.
     pub prompt_files: Vec<PathBuf>,
+    /// Whether any key is another trainer's.
+    pub is_foreign: bool,
 }
 
 /// The resolved configuration as TOML.
@@ -158,6 +161,7 @@ struct Gathered {
     mistakes: Mistakes,
     remarks: foreign::Remarks,
     prompt_files: Vec<PathBuf>,
+    is_foreign: bool,
 }
 
 impl Gathered {
@@ -183,6 +187,7 @@ fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathere
     let first_unresolved = usize::from(is_resolved);
     let foreign::Translated { mut overlays, remarks, has_defaults } =
         read_overlays(base, overrides, &known, &mut mistakes);
+    let is_foreign = overlays.iter().any(|overlay| overlay.is_translated);
     for (index, overlay) in overlays.iter_mut().enumerate() {
         let kind = if index < first_unresolved { SourceKind::Resolved } else { SourceKind::Given };
         mistakes.extend(rewrite(&mut overlay.table, kind).err());
@@ -215,7 +220,7 @@ fn gather(base: BaseSettings, overrides: &[String], rewrite: Rewrite) -> Gathere
     if by_steps {
         put(&mut table, "run.epochs", Value::Float(0.0));
     }
-    Gathered { recipe, method, remarks, prompt_files, ..finish(table, &known, mistakes) }
+    Gathered { recipe, method, remarks, prompt_files, is_foreign, ..finish(table, &known, mistakes) }
 }
 
 /// Whether `run.steps` comes from a higher-priority source than `run.epochs`.

@@ -55,6 +55,15 @@ pub fn methods() -> impl Iterator<Item = (&'static str, &'static str)> {
     METHODS.iter().zip(&*SUMMARIES).map(|(method, summary)| (method.name, summary.as_str()))
 }
 
+/// A method's settings, as written after `--set`. It has none if there is no such method.
+pub fn list_method_settings(name: &str) -> Vec<String> {
+    let text = METHODS.iter().find(|method| method.name == name).map_or("", |method| method.text);
+    let table = text.parse().unwrap_or_default();
+    let mut keys = Vec::new();
+    merge::flatten(&table, "", &mut keys);
+    keys.iter().filter_map(|key| Some(format!("{key}={}", merge::at(&table, key)?))).collect()
+}
+
 /// The first paragraph of a recipe's opening comment, on one line.
 fn read_summary(recipe: &str) -> String {
     let lines: Vec<&str> = recipe.lines().map_while(|line| line.strip_prefix("# ")).collect();

@@ -34,7 +34,7 @@ pub use foreign::is_trl_key;
 pub use load::{Examined, Loader, SourceKind, examine, from_toml, load, to_table, to_toml};
 pub use load::{apply_settings, list_given_keys};
 pub use merge::{at, flatten, put};
-pub use methods::methods;
+pub use methods::{list_method_settings, methods};
 pub use presets::{preset, preset_names};
 pub use recipes::{BUNDLED, preset_message};
 pub use sections::*;

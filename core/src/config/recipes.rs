@@ -6,12 +6,12 @@ use super::overlay::Overlay;
 use toml::Value;
 
 /// Name of the recipe that runs if no model, data or file is given.
-pub const BUNDLED: &str = "digits";
+pub const BUNDLED: &str = "digits-mm-upt";
 
 /// Each recipe's name and settings: model, data, and every key that differs from the method's defaults.
 const RECIPES: [(&str, &str); 4] = [
-    (BUNDLED, include_str!("../../../assets/recipes/digits.toml")),
-    ("digits-mm-upt", include_str!("../../../assets/recipes/digits-mm-upt.toml")),
+    ("digits", include_str!("../../../assets/recipes/digits.toml")),
+    (BUNDLED, include_str!("../../../assets/recipes/digits-mm-upt.toml")),
     ("digits-grpo", include_str!("../../../assets/recipes/digits-grpo.toml")),
     ("digits-taught", include_str!("../../../assets/recipes/digits-taught.toml")),
 ];
@@ -42,7 +42,7 @@ pub(super) fn overlay(name: &str) -> Result<Overlay, ConfigError> {
 /// The startup message of a run that uses this recipe.
 pub fn preset_message(recipe: &str) -> String {
     match recipe {
-        BUNDLED => {
+        "digits" => {
             format!(
                 "preset {recipe}: self-training on the bundled model and data; for MM-UPT, use --preset digits-mm-upt"
             )

@@ -166,8 +166,8 @@ def train(
 ) -> dict[str, Any]:
     """Trains `model` without labels, and returns the run's report. Repeating the call resumes the run in `out`.
 
-    `recipe` names the method, such as "mm_upt_lora". Voters imply "ensemble_replay". `test` is labelled data on
-    which the gain is measured. Set `short_answers` if the model answers in a few words. `workers` is the number of
+    Without `recipe`, a short trial chooses the settings, and voters imply "ensemble_replay". `test` is labelled data
+    on which the gain is measured. `short_answers` asks the bare question. `workers` is the number of
     rollout workers to start, by default one. The other arguments are those of `label`. The report is empty if a flag
     such as `--answers-only` stops the run before it trains.
     """

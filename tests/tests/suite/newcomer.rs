@@ -36,7 +36,7 @@ fn belongings(home: &Path) {
 }
 
 #[test]
-fn own_images_and_questions_run_with_settings_that_fit() {
+fn own_images_and_questions_run_with_the_papers_settings_made_to_fit() {
     let home = tempfile::tempdir().unwrap();
     belongings(home.path());
     let questions: String = (0..IMAGES)
@@ -52,6 +52,7 @@ fn own_images_and_questions_run_with_settings_that_fit() {
     for set in [dir_setting.as_str(), "cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"] {
         args.extend(["--set".into(), set.into()]);
     }
+    args.extend(["--recipe".into(), "mm_upt".into()]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let cluster = Cluster::start(&run, &args);
     cluster.wait_for_steps(1, DEADLINE);

@@ -9,7 +9,19 @@ const FOLDERS: [(&str, &[&str]); 4] = [
     ("cli/preflight/src", &["prepare", "plan"]),
     (
         "cli/src",
-        &["show", "options", "runs", "models", "answers", "forms", "voters", "general", "labelling", "commands"],
+        &[
+            "show",
+            "options",
+            "runs",
+            "models",
+            "answers",
+            "trial",
+            "forms",
+            "voters",
+            "general",
+            "labelling",
+            "commands",
+        ],
     ),
 ];
 /// The folders that hold crates.

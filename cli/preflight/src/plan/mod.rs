@@ -3,6 +3,7 @@
 pub mod advice;
 pub mod auto;
 mod batch;
+pub mod choose;
 mod demand;
 mod disk;
 mod estimate;

@@ -8,6 +8,7 @@ use super::machine::Machine;
 use super::prompts::Prompts;
 use super::shapes::Parts;
 use super::time::TimePlan;
+use crate::prepare::decisions::Decision;
 use serde::Serialize;
 
 /// The model's parameter counts.
@@ -59,6 +60,8 @@ pub struct Plan {
     pub notes: Vec<String>,
     /// The settings that `--device auto` or a server chose, as written after `--set`.
     pub chosen: Vec<String>,
+    /// What `train` would choose without sampling.
+    pub choices: Vec<Decision>,
     pub model: Option<ModelPlan>,
     pub prompts: Option<Prompts>,
     /// Held-out questions of an evaluation.

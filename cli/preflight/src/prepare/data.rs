@@ -69,7 +69,7 @@ impl RunData {
                 ask_only(unlabelled_data(config)?.into_input_rows(), QUESTIONS)
             }
             Some(SampleOnly::Ballots | SampleOnly::SampledBallots) => ask_only(voter_questions(config)?, QUESTIONS),
-            Some(SampleOnly::Rollouts | SampleOnly::Probe) | None => {
+            Some(SampleOnly::Rollouts | SampleOnly::Probe | SampleOnly::Views) | None => {
                 let (train, test) = datasets(config, check)?;
                 Self { train, test, has_steps: true, test_key: "data.test" }
             }

@@ -186,7 +186,7 @@ fn describe_questions(
         None | Some(SampleOnly::Evaluation) => describe_data(Some(train), test),
         Some(SampleOnly::Greedy | SampleOnly::Vote) => describe_data(test, None),
         // These read a file that their command wrote, and it has printed the notes on the user's data.
-        Some(SampleOnly::Probe | SampleOnly::Rollouts | SampleOnly::Ballots | SampleOnly::SampledBallots) => Vec::new(),
+        Some(_) => Vec::new(),
     };
     if sample_only.is_none_or(|kind| config.eval.scores && !kind.votes()) {
         notes.extend(describe_choices(&config.data));

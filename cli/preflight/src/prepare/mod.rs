@@ -6,6 +6,7 @@ mod choices;
 #[cfg(test)]
 mod cut_off;
 mod data;
+pub mod decisions;
 mod export_task;
 pub mod fit;
 pub mod general;
@@ -40,4 +41,4 @@ pub use quorum_corrections::{field_table, known, labels_file, matching, stored_r
 pub use quorum_corrections::{file_of, hash_model};
 pub use quorum_store::opening::PrepareError;
 pub use request::{RunRequest, configuration, with_resolved_paths};
-pub use start::{MODEL_AS_GIVEN, Prepared, prepare, prepare_as, prepare_checked};
+pub use start::{MODEL_AS_GIVEN, Prepared, open_new_inputs, prepare, prepare_as, prepare_checked};

@@ -1,6 +1,7 @@
 //! Turns what the user asked for into a configuration whose paths hold in any working directory.
 
 use super::PrepareError;
+use super::decisions::Decision;
 use super::file_of;
 use super::known::find_reviewed_run;
 use super::{export_task, resume, teacher_run};
@@ -28,6 +29,8 @@ pub struct RunRequest {
     pub insecure: bool,
     /// Whether the template is the text of `--question`, which is meant to replace the data's questions.
     pub has_fixed_question: bool,
+    /// What Quorum chose for a new run, which stores it. `set` has the resulting settings.
+    pub decisions: Vec<Decision>,
 }
 
 /// Loads the resumed run's configuration, or the defaults and the file, then applies `--set`.

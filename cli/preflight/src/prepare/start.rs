@@ -7,7 +7,7 @@ use super::model::Hashes;
 use super::notes::collect_notes;
 use super::pixels::REQUESTED_PIXELS;
 use super::request::RunRequest;
-use super::{known, prompts, resume, row_texts, teacher_run, user_files};
+use super::{decisions, known, prompts, resume, row_texts, teacher_run, user_files};
 use quorum_core::config::RunConfig;
 use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended, recover, supervised_per_step};
 use quorum_store::opening::store_accepted_rows;
@@ -160,6 +160,18 @@ pub async fn prepare_checked(
     Ok(Prepared { inputs: Arc::new(inputs), ledger, dir, recovery, history, run_id, epoch, notes, is_upgraded })
 }
 
+/// Opens and checks the model and data of a new run as [`prepare`] does, but writes nothing.
+///
+/// # Errors
+/// The first problem found.
+pub fn open_new_inputs(request: &RunRequest, config: RunConfig) -> Result<RunInputs, PrepareError> {
+    refuse_other_results(Path::new(&config.run.dir))?;
+    user_files::check_reward_files(&config).map_err(PrepareError::Unfit)?;
+    let inputs = open_inputs(config, None, None, request)?.inputs;
+    prompts::check_template(request, &inputs.config, inputs.train()).map_err(PrepareError::Unfit)?;
+    Ok(inputs)
+}
+
 /// Refuses the directory of a new run if the run would replace or delete what another program has left there.
 fn refuse_other_results(dir: &Path) -> Result<(), PrepareError> {
     // A run writes none of these before its ledger.
@@ -193,6 +205,7 @@ fn make_metadata(
     writes.push(Write::Meta { key: resume::PRESET, value: preset.to_owned() });
     writes.extend(user_files::record(request, inputs));
     writes.extend(row_texts::record(inputs));
+    writes.extend(decisions::record(&request.decisions));
     if let Some(value) = find_model_as_given(request, &inputs.config) {
         writes.push(Write::Meta { key: MODEL_AS_GIVEN, value });
     }

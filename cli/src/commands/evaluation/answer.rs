@@ -9,6 +9,7 @@ use crate::options::RunOptions;
 use crate::runs::subrun::Subruns;
 use crate::runs::work_dir;
 use crate::show::print;
+use crate::trial::short_answers;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_cluster::logging;
@@ -17,6 +18,7 @@ use quorum_core::text::count;
 use quorum_core::{RunConfig, TaskKind};
 use quorum_data::schema::Schema;
 use quorum_output::documents::DocumentTable;
+use quorum_preflight::prepare::unlabelled_data;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::LEDGER;
 use std::fs::{self, File};
@@ -58,7 +60,11 @@ pub(crate) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);
     let schema = Schema::from_section(&config.data);
     let output = DocumentTable::new(&options.to, &queried.inputs(&config).data(folder), schema.clone())?;
-    let config = run.fetch_inputs(config, false)?;
+    let mut config = run.fetch_inputs(config, false)?;
+    if !queried.is_run() {
+        config = short_answers::adapt(run, config, |config| Ok(unlabelled_data(config)?))?;
+    }
+    let reads_whole_responses = config.vote.extract.whole;
 
     let (work, lock) = claim_work_dir(&options.to, &digest_request(run, options, &config))?;
     let with_votes = options.samples > 0;
@@ -85,7 +91,7 @@ pub(crate) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
 
     let advice = match schema {
         Some(_) => Some("no JSON object; `quorum label --voter MODEL` asks a model field by field"),
-        None if run.short_answers => None,
+        None if reads_whole_responses => None,
         None => Some("no boxed answer; if the model answers in a few words, pass --short-answers"),
     };
     print_summary(&rows, &options.to, advice)?;

@@ -34,8 +34,7 @@ pub const JOBS: [Job; 7] = [
     Job { heading: "Prepare data and settings", commands: "samples data config import completions", example: None },
     Job { heading: "Run experiments", commands: "table synthesize peers grade vote", example: None },
 ];
-const TRAIN_EXAMPLE: &str = "train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --recipe mm_upt_lora \
-                             --short-answers --int8 --set data.tiles=false";
+const TRAIN_EXAMPLE: &str = "train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --test test.jsonl";
 const LABEL_EXAMPLE: &str =
     "label photos --voter google/siglip2-base-patch16-224 --choices apple,pear,plum --to labels.csv";
 

@@ -39,8 +39,8 @@ pub(crate) fn run(dir: &Path) -> anyhow::Result<()> {
         shell::path(dir)
     ));
     print(
-        "to try MM-UPT there: quorum train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct --recipe \
-         mm_upt_lora --short-answers --int8 --set data.tiles=false --test test-questions.jsonl",
+        "to try MM-UPT there: quorum train questions.jsonl --model HuggingFaceTB/SmolVLM-256M-Instruct \
+         --test test-questions.jsonl",
     );
     print(
         "to label: quorum label photos --voter google/siglip2-base-patch16-224 --choices choices.txt --to labels.csv",

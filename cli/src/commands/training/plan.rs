@@ -3,14 +3,19 @@
 use crate::options::RunOptions;
 use crate::options::auto::TrainingSetup;
 use crate::show::terminal_width;
+use crate::trial::find_named_place;
 use clap::Args;
-use quorum_cluster::gpus::Card;
+use quorum_cluster::gpus::{self, Card};
+use quorum_preflight::plan::choose::{Place, Scope, Situation, TrialFindings, choose};
 use quorum_preflight::plan::gpus::Gpus;
 use quorum_preflight::plan::{Plan, Setting, in_short, plan, text};
-use quorum_preflight::prepare::RunRequest;
+use quorum_preflight::prepare::decisions::list_settings;
+use quorum_preflight::prepare::{RunRequest, configuration};
 use quorum_store::upgrade::LOADER;
 use std::process::ExitCode;
 
+const AFTER_TRIAL: &str = "a trial chooses the prompt, the images and the vote, as `quorum probe` shows; these figures \
+                           assume the longest responses and the largest images that your settings allow";
 /// The compute capabilities of common cards without bf16.
 const OLDER_CARDS: [(&str, f32); 4] = [("T4", 7.5), ("2080", 7.5), ("V100", 7.0), ("P100", 6.0)];
 
@@ -60,6 +65,11 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     }
     run.note_idle_gpus();
 
+    let has_local_workers = run.hosts.is_empty() && options.workers != Some(0);
+    let situation = examine_situation(&run, described_cards.as_deref(), described_gpus.is_some(), has_local_workers);
+    let decisions = situation.as_ref().map(|known| choose(known, &TrialFindings::default())).unwrap_or_default();
+    run.set.extend(list_settings(&decisions));
+
     let mut request = run.request();
     let mut setup = choose_settings(&mut run, &request, described_cards.as_deref())
         .unwrap_or_else(|error| TrainingSetup { refusal: Some(format!("{error:#}")), ..TrainingSetup::default() });
@@ -91,7 +101,37 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     plan.mistakes.extend(setup.refusal.take());
     plan.notes.splice(..0, setup.notes.iter().map(|note| note.trim_start_matches("note: ").to_owned()));
     plan.chosen = setup.settings;
+    let has_trial =
+        situation.is_some_and(|known| known.scope == Scope::Everything && known.config.data.schema.is_empty());
+    plan.notes.splice(..0, decisions.iter().map(ToString::to_string).chain(has_trial.then(|| AFTER_TRIAL.to_owned())));
+    plan.choices = decisions;
     plan
+}
+
+/// What `train` would know before its trial. `None` if the settings have a mistake.
+fn examine_situation(
+    run: &RunOptions,
+    described_cards: Option<&[Card]>,
+    has_described_gpus: bool,
+    has_local_workers: bool,
+) -> Option<Situation> {
+    let request = run.request();
+    let config = configuration(&request).ok()?;
+    let mut scope = Scope::find(&request);
+    if scope == Scope::Everything && !has_local_workers {
+        scope = Scope::Options;
+    }
+    let mut place = find_named_place(run, &config);
+    let has_cards = || described_cards.is_some() || gpus::find_cards().is_ok_and(|cards| !cards.is_empty());
+    if scope == Scope::Everything && run.auto.is_some() && has_cards() {
+        let setup = choose_settings(&mut run.clone(), &request, described_cards).ok()?;
+        if setup.gpu_bytes.is_some() {
+            place = Place::Gpus { holds_full_training: setup.refusal.is_none() };
+        }
+    } else if has_described_gpus {
+        place = Place::Gpus { holds_full_training: true };
+    }
+    Some(Situation::examine(&request, &config, scope, place))
 }
 
 /// What `train` would add to the settings. Mistakes in those are left to the plan, which lists them all.

@@ -52,8 +52,11 @@ struct TypedFlags {
 
 /// Whether a run's model is the one that comes with Quorum, which is faster on the CPU than vLLM is to start.
 pub(crate) fn has_bundled_model(config: &RunConfig) -> bool {
-    let bundled = config::load(None, &[]).map(|config| config.model.path).unwrap_or_default();
-    !bundled.is_empty() && Path::new(&config.model.path).ends_with(bundled) && !config.teacher.has_voters()
+    let is_model_of = |preset: &str| {
+        let bundled = config::load(None, &[format!("preset={preset}")]);
+        bundled.is_ok_and(|bundled| Path::new(&config.model.path).ends_with(bundled.model.path))
+    };
+    (is_model_of("digits") || is_model_of(config::BUNDLED)) && !config.teacher.has_voters()
 }
 
 impl RunOptions {

@@ -23,6 +23,8 @@ pub enum RowText {
 pub struct Facts {
     /// Steps contained in the weights.
     pub steps: u64,
+    /// Whether they are the start model's, which only gets the run's prompt.
+    pub is_start_model: bool,
     /// Rollbacks within those steps.
     pub rollbacks: Vec<Rollback>,
     pub samples: u64,

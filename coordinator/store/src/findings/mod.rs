@@ -4,7 +4,7 @@
 use crate::ledger::{History, Recovery, TRAINED_TEST_ROWS};
 use crate::rundir::compared::Comparisons;
 use crate::rundir::forgetting::find_forgetting;
-use crate::rundir::list_saved_steps;
+use crate::rundir::{list_saved_steps, prompt_effect};
 use quorum_core::RunConfig;
 use quorum_core::drift::Drift;
 use quorum_core::health::{NoSignal, Point};
@@ -119,6 +119,10 @@ impl Findings {
 
     /// Completes a measurement of this step with the step's name, the check for forgetting and what to do next.
     pub fn present(&self, step: u64, mut outcome: Outcome) -> Outcome {
+        let effect = prompt_effect::find(&self.dir);
+        if let Some(effect) = effect {
+            outcome.prompt = effect.describe(self.gains.get(&step).map(|gains| gains.greedy));
+        }
         if step == 0 {
             return outcome.in_run(&self.dir);
         }
@@ -126,6 +130,9 @@ impl Findings {
             && let Some(next) = self.advise(step, outcome.level)
         {
             outcome.next = next;
+        }
+        if effect.is_some_and(|effect| effect.gain.change > 0.0) && outcome.level != Level::Improved {
+            outcome.next += "; with --step 0, `quorum export` writes the start model with the chosen prompt";
         }
         outcome.at_step(step).in_run(&self.dir).with_forgetting(self.find_forgetting(step).as_ref())
     }
@@ -190,6 +197,7 @@ mod tests {
                 valid: None,
                 where_valid: None,
                 reward: None,
+                in_form: 0.0,
             }
         };
         Findings {

@@ -7,6 +7,8 @@
 //!   does not copy them.
 //! - `voters/`, `replay/`: The runs in which local voters answer, and the start model for replay, until their answers
 //!   are in the ledger.
+//! - `trial.work/`: The request of a run whose settings are still being chosen, and the runs of its trial.
+//! - `prompt.json`: The start model's accuracy without and with the chosen prompt. The mirror does not copy it.
 //! - `weights/`: Recent versions for the workers. The torch backend writes each as safetensors shards in
 //!   `train.precision`.
 //! - `endpoints.json`: The running coordinator's addresses, for `status` and `--coordinator-file`.
@@ -32,6 +34,7 @@ mod files;
 pub mod forgetting;
 pub mod journal;
 mod owner;
+pub mod prompt_effect;
 mod retention;
 pub mod reviewed;
 mod weights;

@@ -108,6 +108,9 @@ pub struct Gains {
     /// In a run with reward functions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reward: Option<RewardGain>,
+    /// The part of the change in `greedy` that comes from answers that became readable or much shorter.
+    #[serde(default)]
+    pub in_form: f64,
 }
 
 impl Gains {

@@ -1,9 +1,11 @@
 //! Held-out accuracy: aggregates the grades of single questions into metrics with intervals. Pure.
 
+mod form;
 mod graded;
 mod metrics;
 mod rewards;
 
+pub use form::PromptEffect;
 pub(crate) use graded::evaluation_rule;
 pub use graded::{FieldGrade, FunctionScores, Graded, ListScores, Texts};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
@@ -225,6 +227,7 @@ impl Evaluation {
             valid: gain_in(QuestionResults::valid),
             where_valid: Gain::from_differences(&Vec::from_iter(where_valid)),
             reward: self.measure_reward_gain(after),
+            in_form: self.measure_gain_in_form(after),
         })
     }
 

@@ -1,5 +1,6 @@
 //! With default settings, a run stops before it does harm, and its export is the model that its outcome is about.
 
+mod choices;
 mod exports;
 mod inputs;
 mod outcomes;

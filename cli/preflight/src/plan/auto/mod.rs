@@ -5,7 +5,7 @@ mod fit;
 mod known_models;
 mod roles;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub use fit::{Alternative, Peak, Shortfall};
 pub use known_models::check_sampling;

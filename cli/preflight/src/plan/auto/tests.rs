@@ -1,7 +1,7 @@
 use super::known_models::list_known_models;
 use super::*;
 
-const RTX_4090: Hardware = Hardware {
+pub const RTX_4090: Hardware = Hardware {
     gpus: 1,
     gpu_bytes: 24_080 << 20,
     server_bytes: 19_650 << 20,
@@ -19,7 +19,7 @@ const COLAB_T4: Hardware = Hardware {
     ram: Some(12_900 << 20),
     ..RTX_4090
 };
-const EIGHT_H100: Hardware =
+pub const EIGHT_H100: Hardware =
     Hardware { gpus: 8, gpu_bytes: 81_000 << 20, server_bytes: 65_000 << 20, ram: Some(1 << 40), ..RTX_4090 };
 const LORA: &str = "recipe=mm_upt_lora";
 
@@ -33,7 +33,7 @@ fn try_choosing(model: &str, set: &[&str], hardware: Hardware, stored: Option<&R
     choose_with_inputs(run, &hardware, Some(inputs))
 }
 
-fn choose_for(model: &str, set: &[&str], hardware: Hardware) -> Choice {
+pub fn choose_for(model: &str, set: &[&str], hardware: Hardware) -> Choice {
     try_choosing(model, set, hardware, None).unwrap()
 }
 

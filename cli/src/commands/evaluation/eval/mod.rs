@@ -13,6 +13,7 @@ use crate::options::RunOptions;
 use crate::runs::scratch::ScratchDir;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::terminal_width;
+use crate::trial::short_answers;
 use anyhow::{Context, ensure};
 use clap::Args;
 use quorum_core::RunConfig;
@@ -79,14 +80,16 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
         .context("--to")?;
     let test = test_data(&config)?;
     let digests: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest_question(r))).collect();
-    let scorer = Scorer::new(&options.metric, test.records(), config.vote.notation)?;
     let mut other = load_other_evaluation(options, &config, &digests)?;
+    let categories = options.by.as_deref().map(|column| read_categories(&config, column)).transpose()?;
+    let judge = Judge::from_options(&options.judge, run.insecure || config.cluster.insecure)?;
+
+    let config = if queried.is_run() { config } else { short_answers::adapt(run, config, |_| Ok(test.clone()))? };
     let prompt_digest = digest_prompt(&config);
+    let scorer = Scorer::new(&options.metric, test.records(), config.vote.notation)?;
     if let Some(other) = &mut other {
         scorer.score(other);
     }
-    let categories = options.by.as_deref().map(|column| read_categories(&config, column)).transpose()?;
-    let judge = Judge::from_options(&options.judge, run.insecure || config.cluster.insecure)?;
 
     let (name, config) = queried.prepare_weights(config, &scratch.0)?;
     let dir = scratch.0.join("run");

@@ -11,17 +11,21 @@ use crate::options::RunOptions;
 use crate::runs::scratch::ScratchDir;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::terminal_width;
+use crate::trial::OpenRun;
 use anyhow::{bail, ensure};
 use clap::Args;
 use quorum_cluster::logging;
 use quorum_core::RunConfig;
 use quorum_core::probe::{Forecast, Outlook};
+use quorum_preflight::plan::choose::Scope;
+use quorum_preflight::prepare::decisions::{Decision, Topic, list_settings};
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::unusual::misplaced;
 use quorum_preflight::prepare::{RunRequest, configuration};
 use quorum_store::upgrade::LOADER;
 use quorum_votes::sample_only::SampleOnly;
 use setup::ProbeSetup;
+use std::path::Path;
 use std::process::ExitCode;
 
 /// Exit status if training is hopeless. Status 1 is an error and 2 a usage error.
@@ -42,12 +46,14 @@ pub struct ProbeOptions {
 
 pub(crate) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<ExitCode> {
     // Ignore `--resume`: only the existing run's directory would be used.
-    let request = RunRequest { resume: None, ..run.request() };
+    let mut request = RunRequest { resume: None, ..run.request() };
     let config = configuration(&request)?;
     check_settings(&config)?;
-    let config = run.fetch_inputs(config, false)?;
-
     let scratch = ScratchDir::new("probe");
+    let decisions = decide(run, options, &request, &config, &scratch.0)?;
+    request.set.extend(list_settings(&decisions));
+    let config = run.fetch_inputs(configuration(&request)?, false)?;
+
     let setup = ProbeSetup::prepare(&request, &config, options.prompts, &scratch.0)?;
     let mut command = Subruns::new(run, options.workers).sample(&setup.config, SampleOnly::Probe)?;
     if let Some(preset) = LOADER.examine(request.config.as_deref(), &request.set).recipe
@@ -57,7 +63,11 @@ pub(crate) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
         command.args(["--preset", preset]);
     }
     run_forwarding_signals(&mut command)?;
-    let result = result::read(&scratch.0.join(setup::RUN_DIR), &setup)?;
+    let mut result = result::read(&scratch.0.join(setup::RUN_DIR), &setup)?;
+    if decisions.iter().any(|decision| decision.topic == Topic::Declined) {
+        result.forecast.verdict = Outlook::Hopeless;
+    }
+    result.choices = decisions;
 
     let output = if options.json {
         serde_json::to_string_pretty(&result)? + "\n"
@@ -67,6 +77,25 @@ pub(crate) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
     quorum_output::print::show(&output)?;
     suggest_short_answers(&result.forecast, &config);
     Ok(if result.forecast.verdict == Outlook::Hopeless { ExitCode::from(EXIT_HOPELESS) } else { ExitCode::SUCCESS })
+}
+
+/// What `train` would choose with the same options.
+fn decide(
+    run: &RunOptions,
+    options: &ProbeOptions,
+    request: &RunRequest,
+    config: &RunConfig,
+    scratch: &Path,
+) -> anyhow::Result<Vec<Decision>> {
+    let mut training = run.as_typed();
+    if run.auto.is_some() {
+        training.begin_auto();
+    }
+    training.workers = options.workers.unwrap_or(run.workers).max(1);
+    let mut request = request.clone();
+    // The directory of the real run may be in use.
+    request.set.push(format!("run.dir={}", serde_json::json!(scratch.join("unused"))));
+    OpenRun::new(&training, &request, config, Scope::find(&request))?.decide(scratch, run_forwarding_signals)
 }
 
 /// Refuses settings that are incomplete or use no votes.

@@ -7,6 +7,7 @@ use quorum_core::group::Group;
 use quorum_core::health::Point;
 use quorum_core::probe::votes::VoteKnowledge;
 use quorum_core::probe::{Forecast, Sampled, forecast};
+use quorum_preflight::prepare::decisions::Decision;
 use quorum_proto::v1;
 use quorum_store::ledger::{Browser, Ledger, SAMPLING_SECONDS};
 use quorum_store::record::step_metrics::{self, Responses};
@@ -25,6 +26,8 @@ const TRAINING_COST: f64 = 2.0;
 pub(super) struct ProbeResult {
     #[serde(flatten)]
     pub forecast: Forecast,
+    /// What `train` would choose.
+    pub choices: Vec<Decision>,
     pub group_size: u32,
     /// Accuracy of the majority answer in labelled groups with non-zero advantage.
     pub right: Option<f64>,
@@ -75,6 +78,7 @@ pub(super) fn read(run_dir: &Path, setup: &ProbeSetup) -> anyhow::Result<ProbeRe
     let votes = super::votes::compare_with_greedy(&history, setup)?;
     votes.amend(&mut forecast, &setup.real);
     Ok(ProbeResult {
+        choices: Vec::new(),
         votes,
         forecast,
         group_size: setup.config.rollout.group_size,

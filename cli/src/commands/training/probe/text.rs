@@ -3,6 +3,7 @@
 use super::result::ProbeResult;
 use quorum_core::probe::votes::VoteKnowledge;
 use quorum_core::probe::{Forecast, Outlook};
+use quorum_core::shell;
 use quorum_core::text::{Column, write_table};
 use quorum_core::text::{count, duration, hanging};
 use std::fmt::Write;
@@ -14,7 +15,16 @@ const MAX_BAR_WIDTH: u32 = 40;
 pub(super) fn format_result(result: &ProbeResult, width: usize) -> String {
     let questions = count(result.forecast.groups as u64, "row");
     let responses = count(result.group_size.into(), "response");
-    let mut out = format!("{questions}, {responses} each\n\n");
+    let mut out = String::new();
+    for decision in &result.choices {
+        out += &hanging("", &decision.to_string(), 2, width);
+        let flags = Vec::from_iter(decision.settings.iter().map(|setting| format!("--set {}", shell::word(setting))));
+        if !flags.is_empty() {
+            let _ = writeln!(out, "  {}", flags.join(" "));
+        }
+    }
+    let gap = if out.is_empty() { "" } else { "\n" };
+    let _ = writeln!(out, "{gap}{questions}, {responses} each\n");
     write_histogram(&mut out, &result.forecast);
     write_measures(&mut out, result);
     write_votes(&mut out, &result.votes);

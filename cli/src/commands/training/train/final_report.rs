@@ -4,6 +4,7 @@ use crate::commands::evaluation::compare;
 use crate::general::forgetting;
 use crate::options::RunOptions;
 use crate::show::{Report, Style, print, report, table};
+use crate::trial::prompt_effect;
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_coordinator::run::Handle;
@@ -43,7 +44,8 @@ async fn write_checked_report(
     let is_check_due = is_trained && checks_at_end(config) && forgetting::is_applicable(config);
     // A test gives no outcome if its gain lies in the format of a schema's objects.
     let is_reading_due = is_trained && report.eval.gain.is_some() && report.outcome.level == Level::NotMeasured;
-    if !is_check_due && !is_reading_due {
+    let is_prompt_due = report.eval.before.is_some() && prompt_effect::is_due(dir.path(), &report.choices);
+    if !is_check_due && !is_reading_due && !is_prompt_due {
         return Ok(report);
     }
 
@@ -62,7 +64,11 @@ async fn write_checked_report(
         options: options.clone(),
         workers: None,
     };
+    let config = config.clone();
     let measure = move || {
+        if is_prompt_due && let Err(error) = prompt_effect::measure(&request.run_dir, &config, &request.options) {
+            logging::notify(&format!("warning: cannot measure the bare question: {error:#}"));
+        }
         if is_reading_due && let Err(error) = compare::measure_reading(&request.run_dir, &request.options) {
             logging::notify(&format!("warning: cannot ask the start model field by field: {error:#}"));
         }
@@ -70,14 +76,14 @@ async fn write_checked_report(
             request.check_or_warn();
         }
     };
-    let what = if is_reading_due { "the comparison" } else { "the check for forgetting" };
+    let what = if is_reading_due || !is_check_due { "the comparison" } else { "the check for forgetting" };
     let mut stop = StopSignals::watch()?;
     if let Some(run) = &live {
         run.show_final_check(Some(what)).await;
     }
     tokio::select! {
         checked = tokio::task::spawn_blocking(measure) => checked?,
-        _ = stop.next() => logging::notify(&format!("stopped {what}; `quorum compare` repeats it")),
+        _ = stop.next() => logging::notify(&format!("stopped {what}; `quorum {}` repeats it", if is_prompt_due { "resume" } else { "compare" })),
     }
     if let Some(run) = &live {
         run.show_final_check(None).await;

@@ -2,7 +2,7 @@
 
 use crate::options::RunOptions;
 use quorum_cluster::logging::notify;
-use quorum_preflight::plan::shortage::find_shortage;
+use quorum_preflight::plan::shortage::{Shortage, find_shortage};
 use quorum_preflight::plan::{Setting, machine};
 use quorum_preflight::prepare::PrepareError;
 use quorum_votes::inputs::RunInputs;
@@ -12,10 +12,21 @@ const MEASURED_PROMPTS: usize = 256;
 
 /// Checks a new run. A resumed one is not checked, because most remedies would make it another run.
 pub(super) fn check(options: &RunOptions, inputs: &RunInputs) -> Result<(), PrepareError> {
+    if let Some(shortage) = refuse_certain_shortage(options, inputs)? {
+        notify(&format!("warning: {}", shortage.message));
+    }
+    Ok(())
+}
+
+/// Returns a shortage that is only possible.
+pub(super) fn refuse_certain_shortage(
+    options: &RunOptions,
+    inputs: &RunInputs,
+) -> Result<Option<Shortage>, PrepareError> {
     let config = &inputs.config;
     // Without local workers, the model runs elsewhere.
     if !config.cluster.check_memory || options.workers == 0 || options.answers_only {
-        return Ok(());
+        return Ok(None);
     }
     let setting = Setting {
         workers: options.workers.into(),
@@ -25,15 +36,12 @@ pub(super) fn check(options: &RunOptions, inputs: &RunInputs) -> Result<(), Prep
         room: None,
         served: !options.engine_url.is_empty(),
     };
-    let Some(shortage) = find_shortage(inputs, setting, machine()) else { return Ok(()) };
-    if !shortage.is_certain {
-        notify(&format!("warning: {}", shortage.message));
-        return Ok(());
-    }
-
-    let mut message = shortage.message;
+    let mut message = match find_shortage(inputs, setting, machine()) {
+        Some(shortage) if shortage.is_certain => shortage.message,
+        possible => return Ok(possible),
+    };
     if config.train.lora.rank == 0 {
-        message += ". For a small MM-UPT run, use `--recipe mm_upt_lora --short-answers --set data.tiles=false`";
+        message += ". Without --recipe and --config, Quorum chooses settings that fit";
     }
     Err(PrepareError::Unfit(format!("{message}. To start this run anyway, add --set cluster.check_memory=false")))
 }

@@ -1,6 +1,7 @@
 //! `quorum train`: a run from preparation to report.
 
 pub(super) mod advice;
+mod choices;
 mod ending;
 mod final_report;
 mod memory;
@@ -11,10 +12,12 @@ use super::rewind;
 use crate::general::replay;
 use crate::options::RunOptions;
 use crate::runs::active::{GRACE_PERIOD, start_run};
-use crate::runs::lifecycle::{is_complete, start_watchdog};
+use crate::runs::lifecycle::{EXIT_HALTED, is_complete, start_watchdog};
 use crate::runs::runtime::block_on;
+use crate::runs::work_dir::remove_work;
 use crate::runs::{join_lines, layout};
 use crate::show::Progress;
+use crate::trial::pending;
 use crate::voters;
 use crate::voters::voting::Voters;
 use anyhow::{Context, bail};
@@ -32,7 +35,7 @@ use quorum_core::text::REWIND_ADVICE;
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::general::{ReplaySources, open_own_check};
 use quorum_preflight::prepare::{
-    BIASED, PrepareError, Prepared, RunRequest, configuration, is_biased, prepare, prepare_checked, schema,
+    BIASED, PrepareError, Prepared, RunRequest, configuration, decisions, is_biased, prepare, prepare_checked, schema,
 };
 use quorum_store::mirror::{self, Bucket, Mirror};
 use quorum_store::rundir::ENDPOINTS;
@@ -51,6 +54,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use trackers::{finish_trackers, start_trackers};
 
 pub(crate) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
+    let options = pending::restore(options)?;
     advice::check_known_labels(&options)?;
     let mut upgraded_run = None;
     let ended = block_on(drive(&options, &mut upgraded_run));
@@ -68,7 +72,7 @@ pub(crate) fn run(options: RunOptions) -> anyhow::Result<ExitCode> {
 
 /// Sets `upgraded_run` to the run's directory, if this command takes it over from another release.
 async fn drive(options: &RunOptions, upgraded_run: &mut Option<PathBuf>) -> anyhow::Result<ExitCode> {
-    let request = build_request(options).await?;
+    let mut request = build_request(options).await?;
     // Install the handler early, because SIGUSR1 terminates the process by default.
     let mut preemption = signal(SignalKind::user_defined1())?;
 
@@ -77,6 +81,9 @@ async fn drive(options: &RunOptions, upgraded_run: &mut Option<PathBuf>) -> anyh
         bail!(what_is_missing);
     }
     let mut options = layout::apply_default(options, &config);
+    let given_settings = request.set.clone();
+    choices::apply(&mut options, &mut request)?;
+    let config = if request.set == given_settings { config } else { configuration(&request)? };
     let config = place_on_devices(&mut options, &request, config)?;
     let options = &options;
     let traces = TraceOptions::new(options.trace, options.otlp.as_deref())?;
@@ -100,6 +107,13 @@ async fn drive(options: &RunOptions, upgraded_run: &mut Option<PathBuf>) -> anyh
         None => prepare_checked(None, &request, config, |inputs| check_new_run(options, inputs)).await?,
     };
     *upgraded_run = prepared.is_upgraded.then(|| prepared.dir.path().to_owned());
+    let trial = prepared.dir.path().join(pending::WORK);
+    if trial.exists() {
+        remove_work(&trial);
+    }
+    if choices::announce_refusal(prepared.dir.path(), &decisions::read(&prepared.history)) {
+        return Ok(ExitCode::from(EXIT_HALTED));
+    }
     if request.resume.is_none() {
         // At once, so that the user can stop a run that would take days.
         advice::suggest_better_recipe(options, &request, &prepared.inputs);

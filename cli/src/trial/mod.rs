@@ -1,0 +1,91 @@
+//! Finds what `quorum_preflight::plan::choose` needs to know: where a run computes, and how its model answers a few
+//! training rows.
+
+mod ask;
+mod measure;
+pub(crate) mod pending;
+pub(crate) mod prompt_effect;
+mod rounds;
+pub(crate) mod short_answers;
+
+use crate::options::RunOptions;
+use crate::options::auto::Urgency;
+use crate::runs::subrun::Subruns;
+use ask::Asker;
+use quorum_cluster::gpus;
+use quorum_core::config::{self, RunConfig};
+use quorum_preflight::plan::choose::{Place, Scope, Situation, TrialFindings, choose};
+use quorum_preflight::plan::time::runs_on_cpus;
+use quorum_preflight::prepare::decisions::{Decision, Topic, list_settings};
+use quorum_preflight::prepare::{RunRequest, configuration, open_new_inputs};
+use quorum_votes::inputs::RunInputs;
+use rounds::Trial;
+use std::path::Path;
+use std::process::Command;
+
+/// Where a run computes that `--device auto` has not put on GPUs. GPUs that the user names are taken to hold it.
+pub(crate) fn find_named_place(options: &RunOptions, config: &RunConfig) -> Place {
+    let devices = options.devices();
+    if devices.learner.iter().any(|device| device.starts_with("cuda")) {
+        return Place::Gpus { holds_full_training: true };
+    }
+    Place::Cpu { has_own_engine: runs_on_cpus(config, &devices, !options.engine_url.is_empty()) }
+}
+
+/// A new run whose settings are still to be chosen.
+pub(crate) struct OpenRun {
+    situation: Situation,
+    /// With the devices and servers of the trial.
+    pub options: RunOptions,
+    /// `None` if there is nothing to try.
+    pub inputs: Option<RunInputs>,
+}
+
+impl OpenRun {
+    /// Opens the model and the data if a trial is due, so that a mistake in them shows first.
+    pub fn new(options: &RunOptions, request: &RunRequest, config: &RunConfig, scope: Scope) -> anyhow::Result<Self> {
+        let mut options = options.clone();
+        let mut place = find_named_place(&options, config);
+        let mut device_settings = Vec::new();
+        if options.auto.is_some() && scope == Scope::Everything {
+            if gpus::find_cards().is_ok_and(|cards| cards.is_empty()) {
+                options.auto = None;
+            } else {
+                let setup = options.place_training(config, None)?;
+                if setup.gpu_bytes.is_some() {
+                    place = Place::Gpus { holds_full_training: setup.refusal.is_none() };
+                }
+                options.check_vllm()?;
+                options.check_servers_hold(&config.model.path)?;
+                device_settings = setup.settings;
+            }
+        }
+
+        let situation = Situation::examine(request, config, scope, place);
+        if situation.scope != Scope::Everything || !config.data.schema.is_empty() {
+            return Ok(Self { situation, options, inputs: None });
+        }
+        let mut decisions = choose(&situation, &TrialFindings::default());
+        decisions.retain(|decision| decision.topic == Topic::Machine);
+        let mut request = request.clone();
+        request.set.extend(list_settings(&decisions));
+        let config = config::apply_settings(&configuration(&request)?, &device_settings)?;
+        options.check_engines(&config)?;
+        let inputs = open_new_inputs(&request, options.fetch_inputs(config, true)?)?;
+        Ok(Self { situation, options, inputs: Some(inputs) })
+    }
+
+    /// Makes the trial in `work`, if one is due, and decides. `run_child` runs each of its rounds.
+    pub fn decide(
+        mut self,
+        work: &Path,
+        run_child: fn(&mut Command) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Vec<Decision>> {
+        let Some(inputs) = &self.inputs else { return Ok(choose(&self.situation, &TrialFindings::default())) };
+        let asker = Asker { subruns: Subruns::new(&self.options, None), work: work.to_owned(), run_child };
+        let findings = Trial::new(&self.situation, inputs, &asker).run(!self.options.has_fixed_servers())?;
+        // The run can take the GPUs only once the trial's servers have left them.
+        self.options.choose_cards(Urgency::AfterRun)?;
+        Ok(choose(&self.situation, &findings))
+    }
+}
