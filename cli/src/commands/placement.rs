@@ -66,10 +66,10 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
         return Ok(());
     }
     check_device_names(&cli.run.device, matches!(cli.command, Some(Command::Plan(_))))?;
-    cli.run.recognize_auto()?;
     if should_take_gpus(cli) {
-        cli.run.begin_auto();
+        cli.run.device = vec![AUTO.to_owned()];
     }
+    cli.run.recognize_auto()?;
 
     let is_auto = cli.run.auto.is_some();
     match &cli.command {
@@ -97,7 +97,8 @@ fn choose_devices(cli: &mut Cli) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the command leaves all choices to Quorum, on a machine that has free GPUs and the programs for them.
+/// Whether the command leaves all choices to Quorum, on a machine that has GPUs and the programs for them.
+/// A card that is in use counts, because `--device auto` waits for it or says why it cannot take it.
 fn should_take_gpus(cli: &Cli) -> bool {
     let run = &cli.run;
     let has_local_workers = match cli.command {
@@ -105,14 +106,14 @@ fn should_take_gpus(cli: &Cli) -> bool {
         Some(Command::Plan(_) | Command::Probe(_)) => run.hosts.is_empty(),
         _ => false,
     };
-    let is_placed = run.auto.is_some() || !run.device_flags().is_empty() || run.ranks.is_some() || run.int8;
+    let is_placed = !run.device_flags().is_empty() || run.ranks.is_some() || run.int8;
     if !has_local_workers || is_placed || run.resume.is_some() || gpus::require_vllm().is_err() {
         return false;
     }
     let request = run.request();
     let names_backend = config::list_given_keys(None, &request.set).contains("learner.backend");
     let cards = gpus::find_cards().unwrap_or_default();
-    let usable = cards.iter().filter(|card| card.find_fault().is_none()).count();
+    let usable = cards.iter().filter(|card| card.is_in_use() || card.find_fault().is_none()).count();
     Scope::find(&request) == Scope::Everything && !names_backend && usable >= run.workers.max(1) as usize
 }
 
@@ -167,7 +168,7 @@ pub(super) fn find_named_run(cli: &Cli) -> Option<PathBuf> {
 }
 
 /// Whether `--workers` is on the command line. A child process does not record its options.
-fn names_workers() -> bool {
+pub(super) fn names_workers() -> bool {
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     !values_of("--workers", words).is_empty()
 }

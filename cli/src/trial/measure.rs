@@ -8,6 +8,9 @@ use quorum_votes::evaluate::average;
 
 /// An answer is clear if this share of the samples gives it.
 const CLEAR_SHARE: f64 = 0.6;
+/// Shares of the responses that reach the trial's limit.
+const OFTEN_CUT: f64 = 0.25;
+const MOSTLY_CUT: f64 = 0.75;
 
 /// What is needed to compare the answers to one row.
 pub(super) struct TrialRow {
@@ -51,11 +54,17 @@ impl TriedSuffix {
         };
         let answered = || self.replies.iter().filter(|replies| replies.tokens > 0);
         let words = Vec::from_iter(answered().map(|replies| replies.text.split_whitespace().count() as f64));
+        let tokens = Vec::from_iter(answered().map(|replies| replies.tokens as f64));
+        let cut_share = measure_share(answered().map(|replies| replies.is_cut));
+        // The trial's limit may have cut long reasoning short, so the responses that ended speak for the others.
+        let can_judge = |replies: &&RowReplies| !replies.is_cut || is_boxed(replies) || cut_share > MOSTLY_CUT;
+        let shows_length = |replies: &&RowReplies| !replies.is_cut || cut_share > OFTEN_CUT;
         Answering {
             suffix: self.suffix.clone(),
-            boxed: measure_share(answered().map(is_boxed)),
+            boxed: measure_share(answered().filter(can_judge).map(is_boxed)),
             words: average(&words),
-            most_tokens: answered().filter(|replies| !replies.is_cut).map(|replies| replies.tokens).max().unwrap_or(0),
+            tokens: average(&tokens),
+            most_tokens: answered().filter(shows_length).map(|replies| replies.tokens).max().unwrap_or(0),
             ..Answering::default()
         }
     }

@@ -14,7 +14,7 @@ use crate::runs::subrun::Subruns;
 use ask::Asker;
 use quorum_cluster::gpus;
 use quorum_core::config::{self, RunConfig};
-use quorum_preflight::plan::choose::{Place, Scope, Situation, TrialFindings, choose};
+use quorum_preflight::plan::choose::{Place, Scope, Situation, TrialFindings, choose, count_parameters};
 use quorum_preflight::plan::time::runs_on_cpus;
 use quorum_preflight::prepare::decisions::{Decision, Topic, list_settings};
 use quorum_preflight::prepare::{RunRequest, configuration, open_new_inputs};
@@ -23,13 +23,23 @@ use rounds::Trial;
 use std::path::Path;
 use std::process::Command;
 
-/// Where a run computes that `--device auto` has not put on GPUs. GPUs that the user names are taken to hold it.
+/// Where a run computes that `--device auto` has not put on GPUs. The memory of GPUs that the user names is unknown.
 pub(crate) fn find_named_place(options: &RunOptions, config: &RunConfig) -> Place {
     let devices = options.devices();
     if devices.learner.iter().any(|device| device.starts_with("cuda")) {
-        return Place::Gpus { holds_full_training: true };
+        return Place::Gpus { holds_full_training: false };
     }
     Place::Cpu { has_own_engine: runs_on_cpus(config, &devices, !options.engine_url.is_empty()) }
+}
+
+/// Fails before any download if the GPUs would not hold the run even with short answers.
+fn refuse_if_nothing_fits(options: &RunOptions, request: &RunRequest) -> anyhow::Result<()> {
+    let mut cheapest = request.clone();
+    cheapest.set.splice(..0, config::SHORT_ANSWERS.map(str::to_owned));
+    match options.clone().place_training(&configuration(&cheapest)?, None)?.refusal {
+        Some(refusal) => anyhow::bail!(refusal),
+        None => Ok(()),
+    }
 }
 
 /// A new run whose settings are still to be chosen.
@@ -44,6 +54,7 @@ pub(crate) struct OpenRun {
 impl OpenRun {
     /// Opens the model and the data if a trial is due, so that a mistake in them shows first.
     pub fn new(options: &RunOptions, request: &RunRequest, config: &RunConfig, scope: Scope) -> anyhow::Result<Self> {
+        let given_options = options;
         let mut options = options.clone();
         let mut place = find_named_place(&options, config);
         let mut device_settings = Vec::new();
@@ -61,7 +72,7 @@ impl OpenRun {
             }
         }
 
-        let situation = Situation::examine(request, config, scope, place);
+        let mut situation = Situation::examine(request, config, scope, place);
         if situation.scope != Scope::Everything || !config.data.schema.is_empty() {
             return Ok(Self { situation, options, inputs: None });
         }
@@ -69,9 +80,16 @@ impl OpenRun {
         decisions.retain(|decision| decision.topic == Topic::Machine);
         let mut request = request.clone();
         request.set.extend(list_settings(&decisions));
+        if !device_settings.is_empty() {
+            refuse_if_nothing_fits(given_options, &request)?;
+        }
         let config = config::apply_settings(&configuration(&request)?, &device_settings)?;
         options.check_engines(&config)?;
         let inputs = open_new_inputs(&request, options.fetch_inputs(config, true)?)?;
+        if situation.survey.parameters == 0 {
+            // The weights have been downloaded now.
+            situation.survey.parameters = count_parameters(inputs.config.model.path.as_ref()).unwrap_or(0);
+        }
         Ok(Self { situation, options, inputs: Some(inputs) })
     }
 

@@ -48,7 +48,7 @@ pub(crate) fn restore(mut options: RunOptions) -> anyhow::Result<RunOptions> {
     })?;
 
     let mut set = pending.settings;
-    set.extend(options.request().set);
+    set.extend(options.set.iter().cloned());
     set.push(format!("run.dir={}", serde_json::json!(run_dir)));
     Ok(RunOptions { set, question: pending.question, ..options })
 }

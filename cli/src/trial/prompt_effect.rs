@@ -17,6 +17,8 @@ use std::path::Path;
 
 /// The work directory inside the run directory.
 const WORK: &str = "prompt.work";
+/// A bare question may get a longer response than the run's limit allows for.
+const SENTENCE_TOKENS: u32 = 64;
 
 /// Whether Quorum chose the run's prompt, and has not measured it yet.
 pub(crate) fn is_due(run_dir: &Path, decisions: &[Decision]) -> bool {
@@ -49,6 +51,7 @@ fn make_bare_config(run: &RunConfig, dir: &Path) -> RunConfig {
     config.model.int8 = false;
     config.view.rotate_options = false;
     config.eval.samples = 1;
+    config.eval.max_new_tokens = run.eval_tokens().max(SENTENCE_TOKENS);
     if !config.vote.extract.whole {
         // Nothing asks for a box now.
         config.vote.extract = ExtractRule { phrase: true, last_number: true, whole: true };

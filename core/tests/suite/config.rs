@@ -65,7 +65,7 @@ fn a_wrong_type_names_the_key() {
     let e = set(&["run.steps=many"]).unwrap_err().to_string();
     assert!(e.contains("run.steps") && e.contains("integer"), "{e}");
     let e = set(&["optim.learning_rate=fast"]).unwrap_err().to_string();
-    assert!(e.contains("such as `0.0006`, got"), "no digits that a short float does not have: {e}");
+    assert!(e.contains("such as `0.0001`, got"), "no digits that a short float does not have: {e}");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn what_the_sentinel_cannot_do_is_refused_with_what_it_can() {
 
 #[test]
 fn the_digest_sees_the_size_of_a_fast_group_only() {
-    let of = |items: &[&str]| digest(&set(items).unwrap());
+    let of = |items: &[&str]| digest(&set(&[&["preset=digits"], items].concat()).unwrap());
     let one = of(&[]);
     for same in [
         ["learner.ranks=1", "learner.reduction=fast"],
@@ -131,7 +131,7 @@ fn the_digest_sees_the_size_of_a_fast_group_only() {
 
 #[test]
 fn the_bundled_run_is_the_default() {
-    assert_eq!(set(&["preset=digits"]).unwrap(), set(&[]).unwrap());
+    assert_eq!(set(&["preset=digits-mm-upt"]).unwrap(), set(&[]).unwrap());
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn the_bundled_recipe_reaches_no_other_model_or_data() {
 #[test]
 fn recipes_are_asked_for_by_name_in_any_source_and_stand_below_all_of_them() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "preset = \"digits\"\n[rollout]\ngroup_size = 12\n").unwrap();
+    std::fs::write(file.path(), "preset = \"digits-mm-upt\"\n[rollout]\ngroup_size = 12\n").unwrap();
     let Examined { config, recipe, mistakes, .. } = examine(Some(file.path()), &all(&["optim.beta2=0.5"]));
     assert_eq!((recipe, mistakes.len()), (Some(BUNDLED), 0), "{mistakes:?}");
     assert_eq!((config.rollout.group_size, config.optim.beta2, config.view.count), (12, 0.5, 8));

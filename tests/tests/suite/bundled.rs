@@ -77,7 +77,7 @@ fn pages_are_rendered_into_the_configured_cache_if_the_home_is_unusable() {
 fn every_file_of_the_model_and_every_data_set_is_bundled() {
     let home = tempfile::tempdir().unwrap();
     let cache = home.path().join("elsewhere");
-    let model = path_of(at(home.path(), "config").env("QUORUM_CACHE_DIR", &cache), "/model/path");
+    let model = path_of(at(home.path(), "config --preset=digits").env("QUORUM_CACHE_DIR", &cache), "/model/path");
     assert!(model.starts_with(cache), "{model:?}");
     for folder in ["model", "data"] {
         // digits.json records how the data was made.
@@ -98,13 +98,13 @@ fn a_local_path_wins_and_a_substitute_is_announced() {
     assert!(stderr("config --model=assets/model").contains("assets/model is not in this folder"));
     assert_eq!(path_of(&mut at(&home, "config --model=my/assets/model"), "/model/path"), home.join("my/assets/model"));
     copy_model(&home.join("assets/model"));
-    assert_eq!(path_of(&mut at(&home, "config"), "/model/path"), home.join("assets/model"));
+    assert_eq!(path_of(&mut at(&home, "config --preset=digits"), "/model/path"), home.join("assets/model"));
 }
 
 #[test]
 fn a_copy_with_foreign_files_is_not_used() {
     let home = tempfile::tempdir().unwrap();
-    let model = || path_of(&mut at(home.path(), "config"), "/model/path");
+    let model = || path_of(&mut at(home.path(), "config --preset=digits"), "/model/path");
     let foreign = model().join("chat_template.jinja");
     fs::write(&foreign, "").unwrap();
     assert!(model().join("config.json").exists());

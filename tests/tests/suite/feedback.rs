@@ -116,7 +116,7 @@ fn common_mistakes_get_their_remedy() {
     let scratch = tempfile::tempdir().unwrap();
     stdout(&mut small(&scratch.path().join("runs/done"), 1, &tiny(&["run.steps=1", "eval.enabled=false"])));
     for (line, remedy) in [
-        ("train --recipe grpo", "--recipe mm_upt"),
+        ("train --recipe grpo", "--reward majority"),
         ("train --preset mm-upt", "--recipe mm-upt"),
         ("label photos --voter a.jsonl b.jsonl", "--voter a.jsonl --voter b.jsonl"),
         ("resume runs", "quorum resume runs/done"),

@@ -159,6 +159,12 @@ fn try_page(path: &Path) -> (Vec<String>, usize) {
     // A fresh Debian has no Python.
     let needs_python = |line: &str| line.contains("python3") || line.contains(".py:");
     lines.retain(|line| !needs_python(line) || Command::new("python3").arg("--version").output().is_ok());
+    // Random weights have no clear answers, so a trial must not be left to choose the vote.
+    let names_method =
+        |line: &str| ["--recipe", "--voter", "--config", "--reward"].iter().any(|flag| line.contains(flag));
+    for line in lines.iter_mut().filter(|line| line.contains("--model ") && !names_method(line)) {
+        *line = line.replacen("quorum train ", "quorum train --set teacher.samples=0 ", 1);
+    }
     let count = lines.len();
     let home = home.path();
     for run in ["runs/other", "runs/mine"] {

@@ -1,5 +1,6 @@
 //! `quorum plan`: prints a run's resource needs and problems. Exits with 1 if the run could not start.
 
+use crate::commands::placement::names_workers;
 use crate::options::RunOptions;
 use crate::options::auto::TrainingSetup;
 use crate::show::terminal_width;
@@ -65,7 +66,7 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     }
     run.note_idle_gpus();
 
-    let has_local_workers = run.hosts.is_empty() && options.workers != Some(0);
+    let has_local_workers = if names_workers() { workers > 0 } else { run.hosts.is_empty() };
     let situation = examine_situation(&run, described_cards.as_deref(), described_gpus.is_some(), has_local_workers);
     let decisions = situation.as_ref().map(|known| choose(known, &TrialFindings::default())).unwrap_or_default();
     run.set.extend(list_settings(&decisions));
@@ -103,7 +104,8 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     plan.chosen = setup.settings;
     let has_trial =
         situation.is_some_and(|known| known.scope == Scope::Everything && known.config.data.schema.is_empty());
-    plan.notes.splice(..0, decisions.iter().map(ToString::to_string).chain(has_trial.then(|| AFTER_TRIAL.to_owned())));
+    plan.notes.extend(decisions.iter().map(ToString::to_string));
+    plan.notes.extend(has_trial.then(|| AFTER_TRIAL.to_owned()));
     plan.choices = decisions;
     plan
 }
@@ -129,7 +131,7 @@ fn examine_situation(
             place = Place::Gpus { holds_full_training: setup.refusal.is_none() };
         }
     } else if has_described_gpus {
-        place = Place::Gpus { holds_full_training: true };
+        place = Place::Gpus { holds_full_training: false };
     }
     Some(Situation::examine(&request, &config, scope, place))
 }

@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn a_retired_key_is_refused_unless_it_asks_for_what_is_done_anyway() {
         for setting in ["data.rules=8", "vote.rules=2", "pool.rules=6", "rollout.anchor_share=0"] {
-            assert_eq!(load(setting), load("preset=digits"), "{setting}");
+            assert_eq!(load(setting), load("preset=digits-mm-upt"), "{setting}");
         }
         for setting in ["data.rules=7", "vote.rules=1", "pool.rules=2", "rollout.anchor_share=0.5"] {
             assert!(load(setting).unwrap_err().contains("Remove the setting"), "{setting}");

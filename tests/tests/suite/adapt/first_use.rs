@@ -5,9 +5,9 @@ use serde_json::Value;
 use std::fs;
 
 #[test]
-fn a_run_without_a_recipe_is_told_which_one_suits() {
+fn a_run_that_trains_all_weights_without_a_recipe_is_told_which_one_suits() {
     let project = Project::new();
-    let start = "--model model --data rows.jsonl";
+    let start = "--model model --data rows.jsonl --set train.lora.rank=0 --set teacher.samples=0";
     let short = "--set run.steps=1 --set rollout.prompts_per_step=2 --set rollout.max_new_tokens=2";
     for command in ["plan".to_owned(), format!("train {short} --out run")] {
         let output = project.output_of(&format!("{command} {start}")).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -16,7 +16,10 @@ fn a_run_without_a_recipe_is_told_which_one_suits() {
     }
     assert!(project.read("run/config.resolved.toml").contains("kind = \"grpo\""), "the default is still MM-UPT");
     for chosen in ["--recipe mm_upt", "--recipe adapt", "--voter siglip --choices choices.txt"] {
-        assert!(!project.output_of(&format!("plan {start} {chosen}")).contains("add --recipe"), "{chosen}");
+        assert!(
+            !project.output_of(&format!("plan --model model --data rows.jsonl {chosen}")).contains("add --recipe"),
+            "{chosen}"
+        );
     }
     project.rows("rows.jsonl", |i| serde_json::json!({"question": format!("Why {i}?")}));
     assert!(!project.output_of(&format!("plan {start}")).contains("add --recipe"));

@@ -53,7 +53,8 @@ impl Export {
         let short = "--set run.steps=1 --set rollout.prompts_per_step=2 --set rollout.max_new_tokens=2";
         match family {
             "smolvlm" => project.train("run", &format!("{ADAPT} {settings}")),
-            _ => project.train("run", &format!("train --model base --data rows.jsonl {short} {settings}")),
+            _ => project
+                .train("run", &format!("train --model base --data rows.jsonl --recipe mm_upt {short} {settings}")),
         };
         fs::write(project.at("bin/python3"), CONVERTER).unwrap();
         fs::set_permissions(project.at("bin/python3"), fs::Permissions::from_mode(0o755)).unwrap();

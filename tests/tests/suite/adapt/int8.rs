@@ -42,7 +42,7 @@ fn voters_follow_the_flag_and_a_finished_run_answers_in_f32_without_it() {
 fn the_user_is_told_when_it_has_no_effect() {
     let project = Project::new();
     let train = "train --model model --data rows.jsonl --short-answers --int8 --set data.tiles=false --set run.steps=1";
-    let small = "--set rollout.prompts_per_step=2 --set optim.gradient_batches=1";
+    let small = "--recipe mm_upt --set rollout.prompts_per_step=2 --set optim.gradient_batches=1";
     assert!(
         project
             .output_of(&format!("{train} {small}"))

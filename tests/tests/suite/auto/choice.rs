@@ -3,7 +3,7 @@
 use super::{Machine, assert_contains};
 
 const LORA_3B: &str = "--model 3b --recipe mm_upt_lora";
-const SHORT_RUN: &str = "train questions.jsonl --model qwen --short-answers --set run.steps=1 \
+const SHORT_RUN: &str = "train questions.jsonl --model qwen --recipe mm_upt --short-answers --set run.steps=1 \
                          --set rollout.prompts_per_step=4 --set vote.min_votes=1 --set rollout.reward=random";
 
 #[test]
@@ -19,14 +19,30 @@ fn one_4090_trains_3b_with_lora() {
 
 #[test]
 fn eight_h100s_share_the_papers_step() {
-    let plan = Machine::new("8xh100").plan("--model 3b --device auto");
+    let plan = Machine::new("8xh100").plan("--model 3b --recipe mm_upt --device auto");
     assert_contains(&plan["chosen"], &["learner.ranks=8", "cluster.prompts_per_lease=32"]);
     assert_eq!(plan["gpus"]["gpus"].as_array().unwrap().len(), 8);
 
     for visible in ["2,5", "GPU-2,GPU-5"] {
-        let plan = Machine::new("8xh100").with_visible(visible).plan("--model 3b --device auto");
+        let plan = Machine::new("8xh100").with_visible(visible).plan("--model 3b --recipe mm_upt --device auto");
         assert_contains(&plan["chosen"], &["learner.ranks=2", "cluster.prompts_per_lease=128"]);
     }
+}
+
+#[test]
+fn the_plain_command_takes_the_gpus_with_what_fits_them() {
+    let small = Machine::new("4090").plan("--model 3b");
+    assert_contains(&small["chosen"], &["learner.backend=torch"]);
+    assert_contains(&small["choices"], &["train.lora.rank=8", "optim.learning_rate=1e-5"]);
+    let large = Machine::new("none").plan("--model 3b --device auto:8xH100-80GB");
+    assert_contains(&large["choices"], &["the paper's settings, because they fit"]);
+    assert_contains(&Machine::new("4090").plan("--model 3b --device cpu")["choices"], &["days on CPUs"]);
+    assert_contains(Machine::new("t4").refuse("train questions.jsonl --model 3b"), &["does not fit on 1 × Tesla T4"]);
+
+    // The stand-in for vLLM serves nothing, so the run ends in its trial. A resume must ask for the GPU again.
+    let machine = Machine::new("4090");
+    assert_contains(machine.refuse("train questions.jsonl --model qwen --out run"), &["trial:", "vllm serve"]);
+    assert_contains(machine.refuse("resume run"), &["trial:", "vllm serve"]);
 }
 
 #[test]
@@ -40,13 +56,13 @@ fn explicit_settings_win() {
 fn what_does_not_fit_stops_before_the_weights_with_a_command_that_does() {
     // The folder has no weights, so anything later would fail on those.
     let machine = Machine::new("4090");
-    let refusal = machine.refuse("train questions.jsonl --model 3b --device auto");
+    let refusal = machine.refuse("train questions.jsonl --model 3b --recipe mm_upt --device auto");
     assert_contains(&refusal, &["does not fit on 1 × NVIDIA GeForce RTX 4090 (24 GiB): training needs"]);
     assert_contains(&refusal, &["This run fits:", "quorum train questions.jsonl", "--set train.lora.rank=16"]);
     assert!(!machine.dir().join("runs").exists());
 
     // Which model it names depends on the RAM, of which a hypothetical machine has enough.
-    let plan = machine.plan("--model 3b --device auto:1x24GB");
+    let plan = machine.plan("--model 3b --recipe mm_upt --device auto:1x24GB");
     let changes = plan["mistakes"][0].as_str().unwrap().split_once("questions.jsonl --json ").unwrap().1;
     assert_eq!(machine.plan(changes)["mistakes"], serde_json::json!([]));
 }

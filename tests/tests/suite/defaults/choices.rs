@@ -25,7 +25,7 @@ impl Lab {
         };
         fs::write(self.at("lessons.jsonl"), String::from_iter((0..32).map(to_line))).unwrap();
         self.run(&format!(
-            "train @lessons.jsonl --model assets/model --recipe sft --out @lessons {PORTS} --set data.suffix= --set \
+            "train @lessons.jsonl --model assets/model --set objective.kind=sft --out @lessons {PORTS} --set data.suffix= --set \
              run.steps=24 --set rollout.prompts_per_step=8 --set optim.learning_rate=2e-3"
         ))
         .expect(0, "");

@@ -5,10 +5,12 @@ use super::situation::Situation;
 
 /// Responses of this many words are reasoning, and no short answers.
 const REASONING_WORDS: f64 = 30.0;
+/// The same in a script without spaces.
+const REASONING_TOKENS: f64 = 90.0;
 /// A model usually boxes its answer if this share of its responses has a box.
 const USUALLY: f64 = 0.6;
 /// A smaller image may cost this share of the agreement with the samples for a larger one.
-const TOLERATED_LOSS: f64 = 0.1;
+const TOLERATED_LOSS: f64 = 0.15;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TrialFindings {
@@ -39,7 +41,8 @@ pub struct Answering {
     pub boxed: f64,
     /// The mean length of a response.
     pub words: f64,
-    /// The length of the longest response that ended by itself.
+    pub tokens: f64,
+    /// The length of the longest response. A few that the trial's limit cut off do not count.
     pub most_tokens: u64,
     /// The mean share of the other instructions that lead to the same answer.
     pub agreement: f64,
@@ -53,7 +56,7 @@ impl Answering {
     }
 
     pub fn is_long(&self) -> bool {
-        self.words >= REASONING_WORDS
+        self.words >= REASONING_WORDS || self.tokens >= REASONING_TOKENS
     }
 
     pub(super) fn reasons(&self) -> bool {
@@ -100,7 +103,7 @@ pub struct SizeComparison {
 
 impl SizeComparison {
     pub fn keeps_answers(&self) -> bool {
-        self.with_own - self.with_smaller <= TOLERATED_LOSS
+        self.with_smaller >= (1.0 - TOLERATED_LOSS) * self.with_own
     }
 
     pub fn choose(&self) -> ImageSize {

@@ -9,7 +9,7 @@ mod tests;
 
 pub use findings::{Answering, ImageSize, SizeComparison, TrialFindings, VoteTrial};
 pub use prompt::{BRIEF_INSTRUCTIONS, LETTER_INSTRUCTION, REASONING, choose_instruction, keeps_boxes};
-pub use situation::{Place, Scope, Situation, Survey};
+pub use situation::{Place, Scope, Situation, Survey, count_parameters};
 
 use crate::prepare::decisions::{Decision, Topic, read_key};
 use quorum_core::config::{self, RunConfig};
@@ -109,7 +109,7 @@ impl Chooser<'_> {
             _ if has_adapters => "your settings name adapters",
             Place::Cpu { .. } => "the paper's settings would take days on CPUs",
             Place::Gpus { .. } if !reasons => "the paper's settings are for a model that reasons",
-            Place::Gpus { holds_full_training: false } => "the paper's settings do not fit these GPUs",
+            Place::Gpus { holds_full_training: false } => "the paper's settings may not fit these GPUs",
             Place::Gpus { holds_full_training: true } => {
                 let reason = "the paper's settings, because they fit these GPUs and suit a model that reasons";
                 return self.add(Topic::Machine, reason.into(), Vec::new());

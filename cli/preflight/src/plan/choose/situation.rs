@@ -90,7 +90,8 @@ impl Survey {
     }
 }
 
-fn count_parameters(model: &Path) -> Option<u64> {
+/// `None` if the folder holds no model, and 0 if its size is unknown without the weights.
+pub fn count_parameters(model: &Path) -> Option<u64> {
     let shapes = ModelConfig::from_json(std::fs::read(model.join("config.json")).ok()?).ok()?;
     if shapes.family.arithmetic > Arithmetic::Library {
         return Some(Model::new(shapes, false).shapes.elements);

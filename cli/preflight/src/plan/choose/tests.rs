@@ -24,7 +24,7 @@ fn make_situation(set: &[&str], place: Place, parameters: u64) -> Situation {
 }
 
 fn answer(suffix: &str, boxed: f64, words: f64, agreement: f64) -> Answering {
-    Answering { suffix: suffix.into(), boxed, words, agreement, most_tokens: 2 * words as u64, accuracy: None }
+    Answering { suffix: suffix.into(), boxed, words, agreement, most_tokens: 2 * words as u64, ..Answering::default() }
 }
 
 fn find_reasoning() -> TrialFindings {
@@ -130,6 +130,7 @@ fn images_shrink_only_while_the_answers_stay() {
     let compare = |smaller, larger, with_smaller| SizeComparison { smaller, larger, with_smaller, with_own: 0.8 };
     for (sizes, expected) in [
         (vec![compare(one, four, 0.75)], (false, 0)),
+        (vec![SizeComparison { with_own: 0.1, ..compare(one, four, 0.02) }], (true, 4)),
         (vec![compare(one, four, 0.5), compare(four, all, 0.8)], (true, 4)),
         (vec![compare(one, four, 0.5), compare(four, all, 0.6)], (true, 0)),
     ] {

@@ -18,6 +18,13 @@ use std::path::Path;
 const NO_TRIAL: &str = "note: a trial needs workers on this machine, so this run has the paper's settings; `quorum \
                         probe` shows what Quorum would choose";
 
+/// Says so if a new run without a method had no trial.
+pub(super) fn note_missing_trial(options: &RunOptions, request: &RunRequest) {
+    if options.workers == 0 && !options.answers_only && Scope::find(request) == Scope::Everything {
+        notify(NO_TRIAL);
+    }
+}
+
 /// Adds the chosen settings to `options` and `request`.
 pub(super) fn apply(options: &mut RunOptions, request: &mut RunRequest) -> anyhow::Result<()> {
     let settings = match &request.resume {
@@ -51,9 +58,6 @@ fn decide(options: &RunOptions, request: &mut RunRequest) -> anyhow::Result<Vec<
     let mut scope = Scope::find(request);
     if scope == Scope::Everything && (options.workers == 0 || options.answers_only) {
         scope = Scope::Options;
-        if !options.answers_only {
-            notify(NO_TRIAL);
-        }
     }
     if scope == Scope::Nothing {
         return Ok(Vec::new());

@@ -115,6 +115,7 @@ async fn drive(options: &RunOptions, upgraded_run: &mut Option<PathBuf>) -> anyh
         return Ok(ExitCode::from(EXIT_HALTED));
     }
     if request.resume.is_none() {
+        choices::note_missing_trial(options, &request);
         // At once, so that the user can stop a run that would take days.
         advice::suggest_better_recipe(options, &request, &prepared.inputs);
     }
