@@ -108,7 +108,8 @@ def test_a_model_is_trained_compared_and_exported():
 
 def test_short_answers_reach_the_run():
     settings = {"run.epochs": 0, "run.steps": 1, "forgetting.check": False}
-    quorum.train("photos", model="smolvlm", question="Which?", out="run", short_answers=True, settings=settings)
+    quorum.train("photos", model="smolvlm", question="Which?", out="run", short_answers=True, recipe="mm_upt",
+                 settings=settings)
     assert tomllib.loads(Path("run/config.resolved.toml").read_text())["vote"]["extract"]["whole"]
 
 

@@ -14,9 +14,9 @@ import sys
 import pytest
 from runs import (
     BIN,
-    TIMEOUT,
     RANDOM,
     ROOT,
+    TIMEOUT,
     Run,
     coordinator,
     free_port,

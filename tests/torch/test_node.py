@@ -6,7 +6,7 @@ from urllib.request import urlopen
 
 import psutil
 import pytest
-from runs import BIN, TIMEOUT, ROOT, TORCH, Run, coordinator, free_port, sets
+from runs import BIN, ROOT, TIMEOUT, TORCH, Run, coordinator, free_port, sets
 
 
 def node(tmp_path, *flags):

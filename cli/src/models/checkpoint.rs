@@ -6,7 +6,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::drift::Drift;
 use quorum_core::shell;
 use quorum_model::{Checkpoint, Partition, StoredWeights};
-use quorum_preflight::prepare::hash_model;
+use quorum_preflight::prepare::{decisions, hash_model};
 use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, Recovery, recover, supervised_per_step};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
@@ -78,6 +78,9 @@ pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow
     let Some(newest) = rows.first().map(|row| row.steps) else {
         if let Some(why) = history.halted() {
             bail!("run {name} has no checkpoint, because {why}");
+        }
+        if decisions::find_refusal(&decisions::read(history)).is_some() {
+            bail!("run {name} declined to train; --step 0 takes its start model with the chosen prompt");
         }
         bail!("run {name} has no checkpoint yet; resume it, and press Ctrl-C after a new step to save one")
     };

@@ -40,6 +40,9 @@ pub(crate) enum Audience {
 /// Writes the model directory and returns a one-line summary.
 pub(crate) fn export_and_summarize(options: &ExportOptions, audience: Audience) -> anyhow::Result<String> {
     let ExportedModel { facts, from, .. } = export_checkpoint(options, audience)?;
+    if facts.is_start_model {
+        return Ok(format!("exported the start model with the run's prompt to {}", options.to.display()));
+    }
     Ok(format!(
         "exported {} from {} to {} as {} (weights_sha256 {}); README.md there is its model card",
         count(facts.steps, "step"),

@@ -132,6 +132,7 @@ pub(super) fn count_votes(
 ) -> VoteTrial {
     let mut trial = VoteTrial { rows: votes.len(), rows_with_views: views.len(), ..VoteTrial::default() };
     for (row, replies) in rows.iter().zip(votes) {
+        trial.cut_off += usize::from(replies.is_cut);
         trial.clear += usize::from(row.measure_support(notation, replies, replies.vote.as_ref()) >= CLEAR_SHARE);
     }
     for (row, replies) in rows.iter().zip(views) {

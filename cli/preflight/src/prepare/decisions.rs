@@ -1,4 +1,4 @@
-//! The settings that Quorum chose for a run, with their reasons. The ledger keeps them, so a resume never chooses again.
+//! The settings that Quorum chose for a run, with their reasons. The ledger keeps them for a resume.
 
 use quorum_store::ledger::{History, Write};
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,11 @@ pub fn list_settings(decisions: &[Decision]) -> Vec<String> {
 /// Those of a stored run. It has none if the user named all of its settings.
 pub fn read(history: &History) -> Vec<Decision> {
     history.meta.get(KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+}
+
+/// Why the run does not train, if it has declined.
+pub fn find_refusal(decisions: &[Decision]) -> Option<&Decision> {
+    decisions.iter().find(|decision| decision.topic == Topic::Declined)
 }
 
 pub(super) fn record(decisions: &[Decision]) -> Option<Write> {

@@ -1,5 +1,6 @@
 //! Notes on settings of a new run that may surprise the user.
 
+use super::decisions::Topic;
 use super::fit::unevaluated;
 use super::request::RunRequest;
 use super::unusual;
@@ -49,7 +50,9 @@ pub(super) fn collect_notes(
         // A preset's own settings are consistent, so only report overrides that have no effect.
         notes.extend(unusual::without_effect(config));
     } else {
-        notes.extend(unusual_settings);
+        // A trial has seen how the model answers.
+        let had_trial = request.decisions.iter().any(|decision| decision.topic == Topic::Prompt);
+        notes.extend(unusual_settings.into_iter().filter(|note| !had_trial || note != unusual::UNASKED_BOX));
     }
     notes
 }

@@ -9,6 +9,7 @@ use quorum_cluster::logging;
 use quorum_core::config::{self, RunConfig, Schedule};
 use quorum_core::shell;
 use quorum_core::text::count;
+use quorum_preflight::prepare::decisions;
 use quorum_preflight::prepare::{RunRequest, configuration, resume};
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{CONFIG, REPORT, RunDir};
@@ -51,7 +52,11 @@ pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<Ex
 async fn extend_run(run: &RunOptions, dir: &Path, steps: u64, resumes: bool) -> anyhow::Result<RunConfig> {
     let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
-    let meta = Ledger::inspect(&run_dir.ledger())?.meta;
+    let history = Ledger::inspect(&run_dir.ledger())?;
+    if decisions::find_refusal(&decisions::read(&history)).is_some() {
+        anyhow::bail!("run {} declined to train; `quorum resume` says why, and how to insist", shell::path(dir));
+    }
+    let meta = history.meta;
     let stored = meta
         .get("config")
         .ok_or_else(|| anyhow!("run directory {} was interrupted before its run began", dir.display()))?;

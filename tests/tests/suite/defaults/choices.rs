@@ -46,6 +46,7 @@ fn a_run_that_is_killed_in_its_trial_resumes_to_the_same_weights() {
     let lab = Lab::new();
     let said = lab.run(&lab.format_plain_command("run")).expect(0, "prompt: the bare question, because");
     assert!(said.contains("machine: LoRA for one epoch") && said.contains("vote: the start model's"), "{said}");
+    assert!(!said.contains("--short-answers"), "{said}");
     let config = lab.read_settings("run");
     assert_eq!((config.train.lora.rank, config.run.steps, config.teacher.samples), (8, 3, 16));
     assert!(!lab.at("run/trial.work").exists());
@@ -111,6 +112,8 @@ fn a_model_without_clear_answers_declines_and_names_the_recipe_that_insists() {
     lab.run(&line).expect(3, "--recipe mm_upt_lora");
     lab.run("resume @run").expect(3, "declined: the model has a clear answer to only 0 of 8 questions");
     assert_eq!(lab.read("run/metrics.jsonl"), "");
+    lab.run("export @run --to @model").expect(1, "--step 0");
+    lab.run("extend @run --steps 3").expect(1, "declined to train");
 }
 
 #[test]

@@ -117,6 +117,8 @@ pub struct VoteTrial {
     pub rows: usize,
     /// Most samples give one answer.
     pub clear: usize,
+    /// The greedy response reaches the token limit.
+    pub cut_off: usize,
     /// The rows that were also voted on across views. In some, a vote without or with them is not the greedy answer.
     pub rows_with_views: usize,
     pub changed_by_sampling: usize,

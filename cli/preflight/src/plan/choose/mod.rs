@@ -149,11 +149,15 @@ impl Chooser<'_> {
     }
 
     fn choose_vote(&mut self, trial: VoteTrial, reasons: bool) {
-        let VoteTrial { rows, clear, .. } = trial;
+        let VoteTrial { rows, clear, cut_off, .. } = trial;
         if ROWS_PER_CLEAR_ANSWER * clear <= rows {
-            let reason = format!(
-                "the model has a clear answer to only {clear} of {rows} questions, so its vote would teach it errors"
-            );
+            let mut reason = format!("the model has a clear answer to only {clear} of {rows} questions, ");
+            if 2 * cut_off > rows {
+                reason += "and most responses are cut off; raise rollout.max_new_tokens, or leave out --short-answers";
+            } else {
+                reason +=
+                    "so its vote would teach it errors; use a stronger model, or labels with --reward ground_truth";
+            }
             return self.add(Topic::Declined, reason, Vec::new());
         }
         if reasons {

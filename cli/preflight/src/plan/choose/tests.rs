@@ -6,7 +6,7 @@ use crate::prepare::decisions::list_settings;
 
 const LAPTOP: Place = Place::Cpu { has_own_engine: true };
 const CLEAR: VoteTrial =
-    VoteTrial { rows: 16, clear: 9, rows_with_views: 16, changed_by_sampling: 1, changed_by_views: 1 };
+    VoteTrial { rows: 16, clear: 9, cut_off: 0, rows_with_views: 16, changed_by_sampling: 1, changed_by_views: 1 };
 
 fn make_request(set: &[&str]) -> RunRequest {
     RunRequest { set: to_strings(&[&["model.path=m", "data.train=d"], set].concat()), ..RunRequest::default() }
@@ -149,6 +149,8 @@ fn views_vote_where_they_change_the_vote_and_no_clear_answers_decline() {
         let decisions = choose(&situation, &with_vote(VoteTrial { clear, ..CLEAR }));
         assert_eq!(decisions.iter().any(|decision| decision.topic == Topic::Declined), declines);
     }
+    let decisions = choose(&situation, &with_vote(VoteTrial { clear: 0, cut_off: 15, ..CLEAR }));
+    assert!(decisions.iter().any(|decision| decision.reason.contains("raise rollout.max_new_tokens")));
 }
 
 #[test]

@@ -24,6 +24,9 @@ const GENEROUS: usize = 8;
 /// Answers of a list that are shown, and the number above which it counts as long.
 const SHOWN_CHOICES: usize = 12;
 const LONG_LIST: usize = 2000;
+pub(super) const UNASKED_BOX: &str = "the prompts do not ask for the answer in \\boxed{}, and nothing else is read: unless \
+    the model was trained to box its answers, they will be missing; pass --short-answers, or set data.suffix = \
+    \"method\", or vote.extract.phrase = true and vote.extract.last_number = true";
 
 /// The model and data that the checks inspect.
 #[derive(Clone, Copy)]
@@ -311,12 +314,8 @@ fn answer_form(c: &RunConfig, known: &Known<'_>) -> Option<String> {
                 .into(),
         );
     }
-    (!asks(&suffix) && 2 * by_themselves < all && !read.phrase && !read.last_number && !read.whole).then(|| {
-        "the prompts do not ask for the answer in \\boxed{}, and nothing else is read: unless the model was trained \
-         to box its answers, they will be missing; pass --short-answers, or set data.suffix = \"method\", or \
-         vote.extract.phrase = true and vote.extract.last_number = true"
-            .into()
-    })
+    (!asks(&suffix) && 2 * by_themselves < all && !read.phrase && !read.last_number && !read.whole)
+        .then(|| UNASKED_BOX.into())
 }
 
 /// Checks the response limit against the data's worked responses and the suffix's instructions.

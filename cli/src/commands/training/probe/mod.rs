@@ -18,7 +18,7 @@ use quorum_cluster::logging;
 use quorum_core::RunConfig;
 use quorum_core::probe::{Forecast, Outlook};
 use quorum_preflight::plan::choose::Scope;
-use quorum_preflight::prepare::decisions::{Decision, Topic, list_settings};
+use quorum_preflight::prepare::decisions::{Decision, find_refusal, list_settings};
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::unusual::misplaced;
 use quorum_preflight::prepare::{RunRequest, configuration};
@@ -64,7 +64,7 @@ pub(crate) fn run(run: &RunOptions, options: &ProbeOptions) -> anyhow::Result<Ex
     }
     run_forwarding_signals(&mut command)?;
     let mut result = result::read(&scratch.0.join(setup::RUN_DIR), &setup)?;
-    if decisions.iter().any(|decision| decision.topic == Topic::Declined) {
+    if find_refusal(&decisions).is_some() {
         result.forecast.verdict = Outlook::Hopeless;
     }
     result.choices = decisions;

@@ -76,22 +76,23 @@ fn decide(options: &RunOptions, request: &mut RunRequest) -> anyhow::Result<Vec<
         _dir = Some(dir);
         // Without --out, the directory's name would follow the clock.
         request.set.push(format!("run.dir={}", serde_json::json!(config.run.dir)));
-        notify(&format!("a short trial chooses the settings of {}; --recipe does without it", shell::path(path)));
+        notify(&format!(
+            "a short trial chooses the settings; if it is interrupted, go on with: quorum resume {}",
+            shell::path(path)
+        ));
     }
     run.decide(&path.join(pending::WORK), run_visibly)
 }
 
 /// Says so if the run has declined to train, with what to do instead.
 pub(super) fn announce_refusal(dir: &Path, decisions: &[Decision]) -> bool {
-    let Some(refusal) = decisions.iter().find(|decision| decision.topic == Topic::Declined) else { return false };
+    let Some(refusal) = decisions::find_refusal(decisions) else { return false };
     let mut flags = "--recipe mm_upt_lora".to_owned();
     for decision in decisions.iter().filter(|decision| matches!(decision.topic, Topic::Prompt | Topic::Images)) {
         flags.extend(decision.settings.iter().map(|setting| format!(" --set {}", shell::word(setting))));
     }
     notify(&refusal.to_string());
-    notify(&format!(
-        "next: use a stronger model, or labels with --reward ground_truth; to insist, start a new run with {flags}"
-    ));
+    notify(&format!("to insist, start a new run with {flags}"));
     notify(&format!("the start model with the chosen prompt: quorum export {} --step 0 --to DIR", shell::path(dir)));
     true
 }
