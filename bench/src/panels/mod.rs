@@ -13,7 +13,7 @@ const COST_OF_LABELS: f64 = 0.3;
 /// The same for two voters, against a coin's choice between them.
 const BELOW_COIN: f64 = 2.0;
 /// The points by which the result may stay below a voter that random labels clearly show to be better, on average.
-const BELOW_BETTER_VOTER: f64 = 2.0;
+const BELOW_BETTER_VOTER: f64 = 3.0;
 
 /// Arguments of `panels`.
 #[derive(clap::Args)]

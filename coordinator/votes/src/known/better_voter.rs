@@ -10,8 +10,8 @@ use super::sources::Sources;
 /// What may be added to that voter's share. The label-free weights of all voters sum to 1.
 const EXTRA_SHARES: [f64; 8] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0];
 
-/// Returns the `fitted` shares of a pool, with the largest extra share for that voter that gets the most `disputes`
-/// right. They stay as they are if there is no such voter, or if every extra share does harm.
+/// Returns the `fitted` shares of a pool, with the smallest extra share for that voter that gets the most `disputes`
+/// right. They stay as they are if there is no such voter, or if no extra share helps.
 pub(super) fn favour_better_voter(sources: &Sources, disputes: &[&Dispute], fitted: Vec<f64>) -> Vec<f64> {
     let Some(voter) = find_better_voter(sources, disputes) else { return fitted };
     let mut best = fitted.clone();
@@ -22,7 +22,7 @@ pub(super) fn favour_better_voter(sources: &Sources, disputes: &[&Dispute], fitt
         shares[voter] += extra;
         shares[voter + sources.voters()] += extra;
         let right = count_right(sources, disputes, &shares);
-        if right >= most_right {
+        if right > most_right {
             most_right = right;
             best = shares;
         }
