@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The live page in a real browser during a real run, and during one that loses its learner.
+# The live page in a real browser during a real run, after each way that a run ends, and while one loses its learner.
 # Needs target/release executables, Node.js with npm, and Debian's chromium.
 # tests/page.sh [SHOTS_DIR]
 set -euo pipefail
@@ -14,7 +14,7 @@ pids=()
 stop() { [ ${#pids[@]} = 0 ] || kill "${pids[@]}" 2>/dev/null || true; wait 2>/dev/null; pids=(); }
 trap 'stop; rm -rf "$dir"' EXIT
 
-mkdir -p target/page && cp tests/page/{package.json,browser.mjs,page.mjs,fleet.mjs} target/page/
+mkdir -p target/page && cp tests/page/{package.json,browser.mjs,page.mjs,fleet.mjs,endings.mjs} target/page/
 (cd target/page && npm install --no-audit --no-fund --silent)
 
 # start NAME FLAG...: starts a coordinator with the run directory $dir/NAME, and waits until it listens.
@@ -32,6 +32,8 @@ endpoint() { sed -E "s/.*\"$2\":\"([^\"]+)\".*/\1/" "$dir/$1/endpoints.json"; }
 start run --preset digits-grpo --workers 2 --set rollout.prompts_per_step=16 --set eval.questions=32
 node target/page/page.mjs "http://$(endpoint run http)/" "${1:-}" || { tail -20 "$dir/out"; exit 1; }
 stop
+
+QUORUM_BIN=$bin node target/page/endings.mjs "$dir" "${1:-}"
 
 # The members are started here, because a coordinator would replace a silent process of its own.
 start fleet --config tests/configs/small.toml --workers 0

@@ -18,10 +18,10 @@ if [ $# -eq 0 ]; then
         --features cpu,quorum-engine/candle --auditwheel skip --out "$scratch"
     set -- "$scratch"/*.whl
 fi
-add "$1" pytest pandas pyarrow pydantic pillow openpyxl psutil
+add "$1" pytest pandas pyarrow pydantic pillow openpyxl psutil ipykernel
 selection="not long"
 if [ -n "${LONG:-}" ]; then
-    add datasets label-studio-sdk nbclient ipykernel
+    add datasets label-studio-sdk nbclient
     selection=""
 fi
 

@@ -5,19 +5,24 @@
   const h = Q.h, $ = (id) => document.getElementById(id);
   const embedded = window.QUORUM_REPORT || null;
 
+  Q.isReport = Boolean(embedded);
+  // With `?run=N`, the page is about that one of several runs alone.
+  const picked = new URLSearchParams(location.search).get('run');
+  const API = 'api/v1/' + (Number(picked) > 0 ? 'runs/' + Number(picked) + '/' : '');
+
   Q.api = async (path) => {
     if (embedded) {
       if (path in embedded.answers) return embedded.answers[path];
       throw new Error('this report holds sample groups only; open the run with `quorum view` to see all');
     }
-    const response = await fetch('api/v1/' + path);
+    const response = await fetch(API + path).catch(() => { throw new Error(explainSilence().replaceAll('`', '')); });
     if (response.ok) return response.json();
     const text = await response.text();
     let error = text.trim();
     try { error = JSON.parse(text).error; } catch (_) { /* plain text: no token, or a foreign host */ }
     throw new Error(error || response.statusText);
   };
-  Q.image = (hash, path) => (embedded ? embedded.images[hash] || '' : 'api/v1/' + path + 'images/' + hash);
+  Q.image = (hash, path) => (embedded ? embedded.images[hash] || '' : API + path + 'images/' + hash);
 
   const WORDS = { starting: 'Starting', healthy: 'Healthy', watch: 'Watch', collapsing: 'Collapsing', failing: 'Failing',
     improved: 'Improved', worse: 'Worse', cannot_tell: 'Cannot tell', not_measured: 'Not measured' };
@@ -36,13 +41,16 @@
   const seen = new Map();
   // How long a member that the status no longer lists stays in the fleet.
   const REMEMBERED_MS = 600000;
+  // Whether the coordinator has stopped answering. What it said last is then no longer the present.
+  let isGone = false;
+  const isLive = () => run.live && !isGone;
   // Whether the run waits for a lost member. It then has no speed and no time left.
-  const isPaused = () => Boolean(run.live && run.status?.waiting?.lost);
+  const isPaused = () => Boolean(isLive() && run.status?.waiting?.lost);
 
   // Counts what the current stage works through: repeated steps, rows or steps.
   function progressTile(status) {
     const count = (done, all, label) => tile(done + ' of ' + all, label, h('progress', { max: all, value: done }));
-    if (!run.live) return count(run.committed, run.steps, 'steps');
+    if (!isLive()) return count(run.committed, run.steps, 'steps');
     if (status.final_check) return tile('Trained', 'running ' + status.final_check, h('progress'));
     if (status.repeating) return count(status.repeating.step, status.repeating.last, 'resuming: repeating steps');
     const phase = status.doing?.phase;
@@ -72,10 +80,10 @@
     else if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));
     else if (last('tokens_per_second') !== null) list.push(tile(Q.number(last('tokens_per_second')), 'tokens per second'));
     if (Q.samples && step !== null) list.push(tile(step < 60 ? step.toFixed(1) + ' s' : time(step), 'per step'));
-    if (run.live) {
+    if (isLive()) {
       list.push(tile(String(workers), workers === 1 ? 'rollout worker' : 'rollout workers'));
       const isOver = s.complete && !s.final_check;
-      if (left > 0 && step !== null && !isPaused()) list.push(tile(time(left * step), 'training time left'));
+      if (left > 0 && s.pace && s.state === 'running' && !isPaused()) list.push(tile(time(s.pace.seconds_left), 'left'));
       else list.push(tile(time(s.seconds + (isOver ? 0 : since())), 'so far'));
     }
     $('tiles').replaceChildren(...list);
@@ -86,6 +94,7 @@
     if (isStartOnly) return 'Measured so far';
     return WORDS[level] || level;
   }
+  Q.heading = heading;
 
   function verdict() {
     for (const id of ['outcome', 'verdict']) {
@@ -97,15 +106,39 @@
       box.children[1].replaceChildren(finding || line, ...(finding ? [h('small', null, 'Evidence: ' + evidence), ...(prompt ? [h('small', null, 'Prompt: ' + prompt)] : []), ...(other ? [h('small', null, 'Other questions: ' + other)] : []), h('small', null, 'Next: ' + next)] : []));
     }
     const v = run.verdict, headline = ['starting', 'healthy'].includes(v.level) ? run.outcome : v;
-    $('reasons').replaceChildren(...v.reasons.slice(1).map((r) => h('li', null, r.text)));
+    const remarks = v.reasons.slice(1).map((r) => r.text);
+    if (run.drift_caveat) remarks.push('Stable training can still lose accuracy. The check for drift says: ' + run.drift_caveat + '.');
+    if (run.suspect_settings.length) remarks.push('Settings to look at: ' + run.suspect_settings.join(', ') + '.');
+    $('reasons').replaceChildren(...remarks.map((text) => h('li', null, text)));
     document.title = heading(headline) + ' · ' + run.committed + '/' + run.steps + ' · Quorum';
   }
 
   // The coordinator puts ids between backticks.
   const withCode = (text) => text.split('`').map((part, i) => (i % 2 ? h('code', null, part) : part));
 
+  // Why the server does not answer, and what to do. Commands stand between backticks.
+  function explainSilence() {
+    if (!run?.live) return 'This page’s `quorum view` has ended. Start it again, and reload the page.';
+    const view = '`quorum view ' + run.quoted_dir + '`';
+    const resume = '`quorum resume ' + run.quoted_dir + '`';
+    const { state, complete, final_check: finalCheck } = run.status ?? {};
+    if (state === 'halted') return 'The run has stopped itself. Open it with ' + view + '.';
+    if (complete && !finalCheck) return 'The run has finished. Open it with ' + view + '.';
+    const end = state === 'running' ? 'The run is gone, or the connection to it is lost' : 'The run has stopped';
+    return end + '. Resume it with ' + resume + ', or look at it with ' + view + '.';
+  }
+
+  function showState() {
+    const isUnfinished = !run.live && run.method && run.committed < run.steps && !run.halted;
+    const unfinished = 'This run has ' + run.committed + ' of its ' + run.steps + ' steps. Unless it is still running, resume it with `quorum resume ' + run.quoted_dir + '`.';
+    const text = isGone ? explainSilence() : isUnfinished ? unfinished : '';
+    $('state').hidden = !text;
+    // A selection of the command must survive the next attempt to connect.
+    if ($('state').textContent !== text.replaceAll('`', '')) $('state').replaceChildren(...withCode(text));
+  }
+
   function waiting() {
-    const w = run.live && run.status && run.status.waiting;
+    const w = isLive() && run.status && run.status.waiting;
     const box = $('waiting');
     box.hidden = !w;
     if (!w) return;
@@ -151,8 +184,8 @@
   const PLACE = { lost: 0, here: 1, late: 1, gone: 2 };
 
   function fleet() {
-    $('fleet-section').hidden = !run.live;
-    if (!run.live) return;
+    $('fleet-section').hidden = !isLive();
+    if (!isLive()) return;
     const now = Date.now();
     updateSeen(now);
     const inOrder = (a, b) => PLACE[a.state] - PLACE[b.state] || a.id.localeCompare(b.id, undefined, { numeric: true });
@@ -173,12 +206,13 @@
       const byField = f.fields ? [...f.fields.map((field) => cell(field, 'greedy')), number(Q.percent(f.valid))] : [];
       const measures = ['greedy', 'mean', 'mean_cool', 'vote'].map((key) => cell(f, key));
       const step = h('td', null, version === 0 ? '0 (start)' : String(version));
-      return h('tr', null, step, number(String(f.n)), ...measures, ...byField, ...(f.sets || []).map((set) => cell(set, 'greedy')));
+      const cells = [step, number(String(f.n)), ...measures, ...byField, ...(f.sets || []).map((set) => cell(set, 'greedy'))];
+      cells.forEach((one, i) => { one.dataset.title = ['Step', ...headings][i]; });
+      return h('tr', null, ...cells);
     };
     $('table').replaceChildren(
       h('thead', null, h('tr', null, h('th', null, 'Step'), ...headings.map((t) => h('th', { class: 'n' }, t)))),
       h('tbody', null, ...versions.map(row)));
-    Q.offerResponses(embedded ? versions.filter((v) => 'evaluations/' + v in embedded.answers) : versions);
   }
 
   function news(fresh) {
@@ -186,17 +220,19 @@
     if (run && fresh.run_id !== run.run_id) { location.reload(); return; }
     run = { ...run, ...fresh };
     told = Date.now();
+    isGone = false;
     Q.live = run.live;
     show();
   }
 
   function show() {
-    $('subject').textContent = run.model + ' · ' + (run.method || 'answering questions');
+    $('subject').textContent = run.model + ' · ' + (run.method ? run.method + ' · learning rate ' + Number(run.learning_rate.toPrecision(3)).toExponential() : 'answering questions');
     $('run').textContent = 'run ' + run.run_id + ' · ' + run.run_dir;
     const told = [run.halted || (run.drift_advice && 'The model has drifted, and ' + run.drift_advice), run.note].filter(Boolean).join(' ');
     $('note').hidden = !told;
     $('note').textContent = told;
-    verdict(); tiles(); waiting(); fleet(); accuracy();
+    showState(); verdict(); tiles(); waiting(); fleet(); accuracy();
+    Q.offerChanges(run.answer_sets);
     $('foot').textContent = 'Quorum ' + run.quorum_version + ' · configuration ' + run.config_digest + ' · weights ' + (run.weights_sha256 || 'not published yet') + (run.extended_from && run.extended_from.length ? ' · extended after step ' + run.extended_from.join(', ') : '');
   }
 
@@ -215,7 +251,7 @@
     busy = true;
     try {
       // After a return to a checkpoint, the steps that were fetched are no longer the run's.
-      const now = run.status?.rewinds ?? rewinds, rewound = now !== rewinds;
+      const now = run.status?.rewinds ?? rewinds, rewound = now !== rewinds || run.committed < Q.columns.step.length && !run.live;
       rewinds = now;
       if (rewound) for (const column of Object.values(Q.columns)) column.length = 0;
       const fresh = rewound || Q.columns.step.length < run.committed;
@@ -226,17 +262,22 @@
       Q.runs[0].driftChecks = run.drift_checks;
       if (fresh && Q.columns.step.length && !asked) await voters();
       if (fresh || moved) { Q.curves(); tiles(); }
-      if (fresh && stream && (!$('list').children.length || $('list').scrollTop === 0)) Q.list();
+      if (fresh && Q.isListCurrent()) Q.list();
     } finally { busy = false; }
   }
 
-  // Other runs on this page: their curves beside the first one's, their groups to choose.
+  // There are colours for so many curves.
+  const MOST_CURVES = 6;
+
+  // Other runs on this page: their table, their curves beside the first one's, their groups to choose.
   async function others() {
-    const names = embedded ? [] : await Q.api('runs');
+    const all = embedded || picked !== null ? [] : await Q.api('runs');
+    if (all.length < 2) return;
     const base = (dir) => dir.replace(/\/+$/, '').split('/').at(-1);
-    const name = (r, i) => (names.filter((o) => base(o.run_dir) === base(r.run_dir)).length > 1 ? r.run_dir : base(r.run_dir)) || 'run ' + (i + 1);
-    for (let i = 1; i < names.length; i++) {
-      const other = { name: name(names[i], i), path: 'runs/' + i + '/', columns: { step: [] }, evaluations: {} };
+    const names = all.map((r, i) => (all.filter((o) => base(o.run_dir) === base(r.run_dir)).length > 1 ? r.run_dir : base(r.run_dir)) || 'run ' + (i + 1));
+    await Q.showComparison(names);
+    for (let i = Math.max(1, all.length - MOST_CURVES + 1); i < all.length; i++) {
+      const other = { name: names[i], path: 'runs/' + i + '/', columns: { step: [] }, evaluations: {} };
       const [about, steps] = await Promise.all([Q.api(other.path + 'run'), Q.api(other.path + 'steps?keys=' + Q.keys.join(','))]);
       other.evaluations = about.evaluations || {};
       other.driftChecks = about.drift_checks;
@@ -244,10 +285,9 @@
       Q.runs.push(other);
       Q.samples ||= other.columns.entropy_sampled?.some((v) => v !== null);
     }
-    if (names.length < 2) return;
-    Q.runs[0].name = name(names[0], 0);
+    Q.runs[0].name = names[0];
     $('runs').hidden = $('pick').hidden = false;
-    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'Each chart compares its first metric. The outcome and summary above are for ' + Q.runs[0].name + '.');
+    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'Each chart compares its first metric.');
     $('filters').elements.run.replaceChildren(...Q.runs.map((r, i) => h('option', { value: i }, r.name)));
   }
 
@@ -263,7 +303,12 @@
   async function begin() {
     const history = embedded ? embedded.answers.steps : Q.api('steps?keys=' + Q.keys.join(','));
     const [first, steps] = await Promise.all([Q.api('run'), history]);
-    if (embedded) { first.live = false; $('filters').hidden = true; }
+    if (embedded) {
+      first.live = false;
+      $('filters').hidden = true;
+      $('change-filters').querySelector('[value=all]').remove();
+    }
+    $('csv').href = API + 'steps.csv';
     $('config').textContent = first.config_toml || '';
     // Self-training and supervised runs sample nothing in their steps. Self-training has its teacher's votes.
     Q.samples = !/^kind = "(imitation|sft)"$/m.test(first.config_toml);
@@ -289,13 +334,18 @@
       $('browser').scrollIntoView();
     } else if (group && (embedded || !matchMedia('(max-width: 760px)').matches)) await Q.open(...group.dataset.at.split('/'), true);
     performance.mark('ready');
-    if (!run.live) { $('link').textContent = embedded ? 'report' : 'not running'; return; }
+    if (!run.live) {
+      $('link').textContent = embedded ? 'report' : 'not running';
+      if (!embedded) setTimeout(follow, FOLLOW_MS);
+      return;
+    }
     listen();
     // Browsers open six connections to a server at most: a page that nobody sees gives its own back.
     document.addEventListener('visibilitychange', () => (document.hidden ? hush() : listen()));
     setInterval(() => { if (!document.hidden) { fleet(); waiting(); if (stream?.readyState === EventSource.OPEN) tiles(); } }, 1000);
   }
 
+  const FOLLOW_MS = 3000;
   let stream = null, again = null;
   function hush() {
     clearTimeout(again);
@@ -305,18 +355,40 @@
 
   function listen() {
     hush();
-    stream = new EventSource('api/v1/events');
-    stream.addEventListener('run', (event) => { news(JSON.parse(event.data)); $('link').textContent = '● live'; catchUp().catch(() => {}); });
+    stream = new EventSource(API + 'events');
+    stream.addEventListener('run', (event) => { isPolling = false; news(JSON.parse(event.data)); $('link').textContent = '● live'; catchUp().catch(() => {}); });
     stream.onerror = () => {
-      $('link').textContent = run.status && run.status.complete ? 'the run is over' : 'no connection to the coordinator …';
-      // Refused for good, for example because too many listen: ask from time to time.
-      if (stream && stream.readyState === EventSource.CLOSED) { hush(); again = setTimeout(poll, 5000); }
+      // The stream may only have been refused, because too many listen. A plain request tells.
+      hush();
+      again = setTimeout(poll, isGone || isPolling ? FOLLOW_MS : 0);
     };
   }
 
+  let isPolling = false;
   async function poll() {
-    try { news(await Q.api('run')); $('link').textContent = '● every few seconds'; await catchUp(); } catch (_) { /* said already */ }
-    listen();
+    try {
+      news(await Q.api('run'));
+      isPolling = true;
+      $('link').textContent = '● every few seconds';
+      await catchUp();
+    } catch (_) {
+      isGone = true;
+      $('link').textContent = run.status?.complete ? 'the run is over' : 'no connection to the coordinator …';
+      show();
+    }
+    if (!document.hidden) listen();
+  }
+
+  // A run that is only looked at may be resumed or compared meanwhile.
+  async function follow() {
+    try {
+      const fresh = document.hidden ? run : { ...run, ...await Q.api('run') };
+      if (JSON.stringify(fresh) !== JSON.stringify(run)) {
+        news(fresh);
+        await catchUp();
+      }
+    } catch (_) { /* The page stays as it is. */ }
+    setTimeout(follow, FOLLOW_MS);
   }
 
   $('theme').addEventListener('click', () => {

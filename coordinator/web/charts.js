@@ -15,6 +15,17 @@ Q.h = (tag, attributes, ...children) => {
   return element;
 };
 
+// Fills a pair of buttons that turn the pages of a list. `turnTo` gets the offset of the wanted page.
+Q.showPager = (pager, { offset, size, matching }, turnTo) => {
+  const [previous, place, next] = pager.children;
+  pager.hidden = matching <= size && offset === 0;
+  place.textContent = (offset + 1) + '–' + Math.min(offset + size, matching) + ' of ' + matching;
+  previous.disabled = offset === 0;
+  next.disabled = offset + size >= matching;
+  previous.onclick = () => turnTo(Math.max(offset - size, 0));
+  next.onclick = () => turnTo(offset + size);
+};
+
 Q.number = (v) => {
   if (v === null || v === undefined || !Number.isFinite(v)) return '–';
   const a = Math.abs(v);
@@ -90,6 +101,8 @@ Q.add = (answer, run = Q.runs[0]) => {
   const dropped = ['votes_no_majority', 'votes_below_threshold', 'votes_above_band', 'votes_tie'];
   for (const key of ['share_used', 'share_zero_variance', 'share_dropped']) c[key] = c[key] || [];
   for (let i = had; i < n; i++) {
+    // After a resume, all of a step's responses may come from the ledger.
+    if (c.tokens_per_second?.[i] === 0) c.tokens_per_second[i] = null;
     const get = (key) => (c[key] && c[key][i]) || 0;
     const used = get('votes_used'), flat = get('votes_zero_variance'), lost = dropped.reduce((s, k) => s + get(k), 0);
     const all = used + flat + lost;

@@ -45,16 +45,32 @@
     return at ? [Number(at[1]), Number(at[2])] : null;
   };
 
-  Q.list = async () => {
+  const PAGE = 100;
+  let shownOffset = 0;
+  // Whether the list is the beginning of the newest groups, which a live run keeps up to date.
+  Q.isListCurrent = () => !shownOffset && !form.elements.preset.value && !form.elements.text.value && $('list').scrollTop === 0;
+
+  Q.list = async (offset = 0) => {
     const query = new URLSearchParams(form.elements.preset.value);
     for (const name of ['step', 'text']) if (form.elements[name].value) query.set(name, form.elements[name].value);
+    if (offset) query.set('offset', offset);
     const found = $('found');
+    if (!form.elements.step.validity.valid) {
+      found.textContent = 'A step is a whole number from 1 on.';
+      return;
+    }
     try {
       const answer = await Q.api(path() + 'groups' + (query.size ? '?' + query : ''));
       const range = answer.from >= answer.to ? 'step ' + answer.to : 'steps ' + answer.from + '–' + answer.to;
-      found.textContent = answer.matching + ' of ' + answer.searched + (Q.samples ? ' groups in ' : ' rows in ') + range + (answer.groups.length < answer.matching ? ', the first ' + answer.groups.length + ' shown' : '')
-        + (query.has('text') && !answer.whole ? '; older steps were not searched: enter a step to see them' : '');
+      found.textContent = answer.matching + ' of ' + answer.searched + (Q.samples ? ' groups in ' : ' rows in ') + range
+        + (answer.whole ? '' : '; older steps were not searched: enter a step to see them')
+        + (query.has('wrong') && !answer.matching ? '; only a training row with a label can show a wrong majority' : '');
+      const focused = document.activeElement.closest('#list .group')?.dataset.at;
       $('list').replaceChildren(...answer.groups.map(item));
+      if (offset !== shownOffset) $('list').scrollTop = 0;
+      if (focused) ($('list').querySelector(`[data-at="${focused}"]`) ?? $('list').lastElementChild)?.focus({ preventScroll: true });
+      shownOffset = offset;
+      Q.showPager($('group-pager'), { offset, size: PAGE, matching: answer.matching }, Q.list);
       mark();
     } catch (error) { found.textContent = String(error.message || error); }
   };

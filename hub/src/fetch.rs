@@ -168,6 +168,8 @@ async fn model(
     let is_side = |file: &str| {
         !file.contains('/') && !file.ends_with(".index.json") && SIDE_FILES.iter().any(|end| file.ends_with(end))
             || file.ends_with("/adapter_config.json")
+            // It names the licence.
+            || file == CARD
     };
     if has_open_clip_files(&snapshot) {
         snapshot.fetch(|file| file == CONFIG).await?;

@@ -169,6 +169,21 @@ impl Checkpoint {
         Self::build(files)
     }
 
+    /// The same model with the chat template, the processor and the decoding of the adapter in `dir`.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn with_files_of_adapter(self, dir: &Path) -> Result<Self, ModelError> {
+        let mut files = self.side_files;
+        // The adapter has the chat template in only one of its forms.
+        files.retain(|name, _| !PROCESSOR_FILES.contains(&name.as_str()));
+        for name in SIDE_FILES.concat().into_iter().filter(|name| *name != CONFIG && dir.join(name).is_file()) {
+            let path = dir.join(name);
+            files.insert(name.to_owned(), std::fs::read(&path).map_err(|e| ModelError::io(&path, "read", e))?);
+        }
+        Ok(Self { dir: self.dir, ..Self::build(files)? })
+    }
+
     /// The same from side files held in memory; such a checkpoint has no weights to load.
     ///
     /// # Errors

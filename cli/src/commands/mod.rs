@@ -11,6 +11,7 @@ mod placement;
 mod research;
 mod sample_only;
 mod setup;
+mod trained_models;
 mod training;
 
 pub use crate::options::{settings, values_of};
@@ -21,6 +22,7 @@ pub use training::rewind;
 use crate::models::export_options::{Dtype, ExportOptions};
 use crate::options::flag_places::FlagPlaces;
 use crate::options::{RunOptions, typed_words};
+use crate::runs::stored::is_run;
 use crate::runs::subrun::ReportedFailure;
 use clap::{CommandFactory, Parser, Subcommand};
 use cluster::certs::CertsOptions;
@@ -114,7 +116,7 @@ pub enum Command {
     },
     /// Measure a model's accuracy on labelled data.
     Eval(EvalOptions),
-    /// Measure whether a run improved its model, without labels.
+    /// Measure a run's gain without labels, or compare two runs.
     Compare(CompareOptions),
     /// Have a model write new training questions.
     Synthesize(SynthesizeOptions),
@@ -174,7 +176,7 @@ pub enum Command {
     Certs(CertsOptions),
     /// Serve the dashboard of one or more stopped or finished runs.
     View {
-        /// Run directories. The curves of several runs are overlaid.
+        /// Run directories, or a folder of them. Several runs are compared with the first.
         #[arg(value_name = "RUN_DIR", required = true)]
         run_dirs: Vec<PathBuf>,
         /// Loopback address of the dashboard.
@@ -222,8 +224,9 @@ pub enum Command {
 
 /// Reads the repeatable flags again. If one is given before and after a sub-command, clap keeps only the later values.
 pub fn collect_repeated_flags(cli: &mut Cli) {
-    let line = help::read_command_line();
-    let words = || line.iter().map(|word| word.to_string_lossy().into_owned());
+    let typed = help::read_command_line().into_iter().map(|word| word.to_string_lossy().into_owned());
+    let line = help::rewrite_as_settings(typed, cli.typed.name_command());
+    let words = || line.iter().cloned();
     cli.run.set = values_of("--set", words());
     cli.run.flag_places = FlagPlaces::find(words(), cli.bare_data.0.as_deref());
     cli.run.voter = values_of("--voter", words());
@@ -294,6 +297,12 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
     }
 
     let bare_data = place_bare_data(&mut cli)?;
+    if let Some(Command::Compare(options)) = &cli.command
+        && let Some(second) = cli.run.data.as_deref().filter(|path| is_run(path))
+    {
+        cli.typed.allow_only(&["bare-data", "data", "run-dir", "json", "log"], "two runs, whose answers are stored")?;
+        return compare::runs::run(options, second).map(|()| ExitCode::SUCCESS);
+    }
     typed_words::remember(&cli.run, bare_data.as_deref());
     if !cli.typed.is_unused("schema") {
         cli.run.read_schema()?;
@@ -304,6 +313,7 @@ pub fn dispatch(mut cli: Cli) -> anyhow::Result<ExitCode> {
         quorum_cluster::logging::notify(&format!("warning: {warning}"));
     }
 
+    let _start_model = trained_models::resolve(&mut cli)?;
     placement::place_processes(&mut cli)?;
     fetch_exported_model(&mut cli)?;
 

@@ -1,12 +1,16 @@
 //! Collects the facts for a model card from a run's ledger.
 
 use super::checkpoint::recorded_digest;
-use crate::show::card::{Facts, RowText};
+use super::lineage::{Lineage, LineageRun};
+use crate::show::card::licence::read_licence;
+use crate::show::card::text::display_name;
+use crate::show::card::{Facts, RowText, list_method_tags};
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_preflight::prepare::row_texts::{ROW_PREFILL, ROW_SYSTEM, RowTextKeys};
 use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
+use quorum_store::opening::open_for_viewing;
 use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::list_saved_steps;
 use quorum_votes::teacher_answer::TeacherAnswer;
@@ -32,7 +36,24 @@ pub(super) fn collect_facts(
         quorum_version = env!("CARGO_PKG_VERSION").to_owned();
     }
 
+    let outcome = findings.conclude_step(row.steps);
+    let untrained = || Lineage { base_model: display_name(&config.model.path), runs: Vec::new() };
+    let mut lineage = Lineage::read(config.model.path.as_ref()).unwrap_or_else(untrained);
+    if row.steps > 0 {
+        lineage.runs.push(LineageRun {
+            run_id: meta("run_id"),
+            name: display_name(&run.canonicalize()?.to_string_lossy()),
+            data: display_name(&config.data.train),
+            steps: row.steps,
+            tags: list_method_tags(config).into_iter().map(str::to_owned).collect(),
+            outcome: format!("{}: {}", outcome.heading(), outcome.in_brief()),
+            start_model_files: meta("model_files"),
+        });
+    }
+
     Ok(Facts {
+        lineage,
+        licence: read_licence(&config.model.path),
         steps: row.steps,
         is_start_model: row.steps == 0,
         rollbacks: Rollbacks::from_points(points).all().to_vec(),
@@ -51,7 +72,7 @@ pub(super) fn collect_facts(
         after: metrics(row.steps),
         gain,
         trained_test_rows: findings.test_rows.trained_on,
-        outcome: findings.conclude_step(row.steps),
+        outcome,
         compared: findings.list_comparisons(row.steps),
         forgetting: findings.find_forgetting(row.steps),
         drift: recovery.assess_drift_after(points.len(), config, &list_saved_steps(run, &recovery.checkpoints)),
@@ -61,6 +82,21 @@ pub(super) fn collect_facts(
         row_prefill: read_row_text(history, ROW_PREFILL),
         quorum_version,
         ..Facts::default()
+    })
+}
+
+/// Whether the run was set up for documents, or its first rows have any.
+pub(super) fn may_have_documents(run: &Path, history: &History, config: &RunConfig) -> bool {
+    const SEARCHED_ROWS: u64 = 1000;
+    let data = &config.data;
+    if !data.schema.is_empty() || !data.pages.is_empty() || data.split_pages {
+        return true;
+    }
+    let Ok(viewed) = open_for_viewing(run, history, config.clone(), false) else { return true };
+    let mut images = (0..SEARCHED_ROWS).filter_map(|row| viewed.inputs.prompt_record(row)).flat_map(|row| &row.images);
+    images.any(|image| {
+        let name = image.path.as_deref().unwrap_or_default().to_lowercase();
+        image.is_drawn() || name.contains(".pdf") || name.contains(".tif")
     })
 }
 

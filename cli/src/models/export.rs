@@ -1,9 +1,10 @@
 //! Writes a run's checkpoint as a model directory with a model card.
 
-use super::card_facts::{collect_facts, find_applied_pool_steps};
+use super::card_facts::{collect_facts, find_applied_pool_steps, may_have_documents};
 use super::checkpoint::{choose, is_chosen_by_test, load_findings, load_weights, open_start_model, refuse_ruined_run};
 use super::export_options::ExportOptions;
 use super::tensor_names::rename_tensors;
+use super::trained::remember_base;
 use crate::show::card::fields::schema_files;
 use crate::show::card::text::display_name;
 use crate::show::card::{ENOUGH_RETAINED, Facts, RowText, card, describe_rounding_loss};
@@ -93,6 +94,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     if is_for_user {
         // This reads every pseudo-label, and only a user reads the card.
         facts.pool_steps = if config.pools() { find_applied_pool_steps(&history) } else { None };
+        facts.has_documents = may_have_documents(run, &history, &config);
         checkpoint = apply_run_settings(checkpoint, &config, &facts)?;
     }
 
@@ -108,6 +110,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         let base = history.meta.get(MODEL_AS_GIVEN).filter(|_| quorum_hub::named(&config.model.path).is_none());
         let base = base.cloned().unwrap_or_else(|| display_name(&config.model.path));
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, &base, &extra)?;
+        remember_base(&facts.model_files, &config.model.path, &config.cache);
     } else {
         let (mut checkpoint, merged_weights) = match audience {
             _ if is_start_model => (checkpoint, weights),
@@ -203,7 +206,7 @@ fn warn_of_rounding_on_server(retained: f64) {
 fn make_documents(config: &RunConfig, facts: &Facts) -> anyhow::Result<Vec<(&'static str, String)>> {
     let mut documents = vec![("README.md", card(config, facts))];
     if asks_for_answers(config) {
-        documents.push((exported::FILE, exported::to_json(config)?));
+        documents.push((exported::FILE, facts.lineage.add_to(&exported::to_json(config)?)?));
     }
     documents.extend(schema_files(config));
     Ok(documents)

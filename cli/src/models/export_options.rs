@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Number format of written weights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -100,4 +100,22 @@ pub struct ExportOptions {
     /// Maximum size of a weights file, in bytes, KB, MB or GB.
     #[arg(long, default_value = "5GB", value_parser = parse_size, value_name = "SIZE")]
     pub max_shard_size: usize,
+}
+
+impl ExportOptions {
+    /// Those of a whole model that keeps all that training changed.
+    pub(crate) fn exact(run_dir: &Path, step: Option<u64>, to: PathBuf) -> Self {
+        Self {
+            run_dir: run_dir.to_owned(),
+            to,
+            format: Format::Hf,
+            converter: None,
+            dtype: Some(Dtype::F32),
+            step,
+            adapter: false,
+            links: false,
+            data: None,
+            max_shard_size: 5_000_000_000,
+        }
+    }
 }

@@ -3,7 +3,7 @@
 
 use super::checkpoint;
 use super::export::Audience;
-use super::export_options::{Dtype, ExportOptions};
+use super::export_options::ExportOptions;
 use crate::options::RunOptions;
 use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, ensure};
@@ -11,7 +11,7 @@ use quorum_core::RunConfig;
 use quorum_core::config::{DataSection, Precision, exported, preset};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
-use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
+use quorum_store::rundir::{CONFIG, LEDGER, RunDir, follow_start_model};
 use quorum_store::upgrade::LOADER;
 use std::path::{Path, PathBuf};
 
@@ -119,18 +119,7 @@ impl QueriedModel {
         // An interrupted command may have left another checkpoint, or half of one.
         make_empty_dir(&export_dir).with_context(|| format!("cannot make {}", export_dir.display()))?;
 
-        let export = ExportOptions {
-            run_dir: run_dir.clone(),
-            to: export_dir.join("model"),
-            format: Default::default(),
-            converter: None,
-            dtype: Some(Dtype::F32),
-            step: Some(row.steps),
-            adapter: false,
-            links: false,
-            data: None,
-            max_shard_size: 5_000_000_000,
-        };
+        let export = ExportOptions::exact(run_dir, Some(row.steps), export_dir.join("model"));
         config.model.path = std::path::absolute(&export.to)?.display().to_string();
         let audience = self.audience;
         run_interruptibly(move || super::export::export_and_summarize(&export, audience))?;
@@ -163,7 +152,8 @@ fn load_run_config(run_dir: &Path, request: &RunRequest) -> anyhow::Result<RunCo
     for setting in &request.set {
         set.extend(expand_data_preset(setting));
     }
-    let config = with_resolved_paths(LOADER.load_resolved(&run_dir.join(CONFIG), &set)?, request);
+    let mut config = with_resolved_paths(LOADER.load_resolved(&run_dir.join(CONFIG), &set)?, request);
+    follow_start_model(run_dir, &mut config.model.path);
     let describes = config.rollout.reward.rule().between_views;
     ensure!(
         !describes,

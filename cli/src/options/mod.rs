@@ -22,7 +22,8 @@ use std::path::PathBuf;
 /// What a run takes.
 #[derive(Debug, Clone, Args)]
 pub struct RunOptions {
-    /// Hugging Face checkpoint directory, or hub name [hf://]ORGANISATION/NAME[@REVISION] (model.path).
+    /// Hugging Face checkpoint directory, or hub name [hf://]ORGANISATION/NAME[@REVISION] (model.path). A run, one of
+    /// its checkpoints or its exported adapter works too.
     #[arg(long, value_name = "MODEL")]
     pub model: Option<PathBuf>,
     /// Unlabelled data: a file, a directory, DIR#SPLIT or hf://ORGANISATION/NAME#SPLIT. Repeatable (data.train).
@@ -87,15 +88,16 @@ pub struct RunOptions {
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// Reward responses with a Python function, written as for EasyR1, verl or TRL. Repeatable, each with a weight as
-    /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). Or name one built-in reward instead.
+    /// FILE.py:FUNCTION=0.5 (rollout.reward_functions). `majority` may be one of them. Or name one built-in reward
+    /// instead.
     #[arg(long, value_name = "FILE.py:FUNCTION")]
     pub reward: Vec<String>,
     /// Configuration file: TOML, or the YAML of EasyR1, MM-UPT, verl or TRL. Their KEY=VALUE arguments may follow as
     /// they are.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Set a configuration key, e.g. run.epochs=3, run.steps=100 or optim.learning_rate=1e-4. Repeatable. Of two
-    /// options that set one key, the later wins.
+    /// Set a configuration key, e.g. rollout.group_size=16 or eval.every=10. Repeatable. Of two options that set one
+    /// key, the later wins.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     #[arg(skip)]

@@ -3,6 +3,7 @@
 use super::RunOptions;
 use super::flag_places::FlagSetting;
 use quorum_core::config::{self, SHORT_ANSWERS};
+use quorum_core::reward::RewardFunction;
 use quorum_data::template::Template;
 use quorum_preflight::prepare::RunRequest;
 use quorum_preflight::prepare::labels_file::find_run;
@@ -71,6 +72,11 @@ impl RunOptions {
         }
         set.extend(self.short_answer_settings());
         set.extend(schema_settings);
+        if self.reward.len() > 1 && self.reward.iter().any(|spec| RewardFunction::read_majority_weight(spec).is_some())
+        {
+            // The run learns from its vote, so its functions get no label either.
+            set.push("rollout.ground_truth=majority".to_owned());
+        }
         set.extend(read_environment_settings());
         if self.choices.is_some() {
             set.push(format!("{scoring_key}=true"));

@@ -4,6 +4,7 @@ mod client;
 mod facts;
 pub(crate) mod fields;
 mod forgetting;
+pub(crate) mod licence;
 mod method;
 mod pages;
 mod recipe;
@@ -23,13 +24,16 @@ use quorum_store::record::escape::markdown;
 use std::fmt::Write;
 use text::{display_name, quote};
 
+const LABEL_FREE: &str = "label-free";
+
 /// Renders the card as a README.md with front matter.
 pub fn card(config: &RunConfig, facts: &Facts) -> String {
     // Writing to a String cannot fail, so the sections ignore the result of `writeln!`.
     let mut out = String::new();
-    let base = display_name(&config.model.path);
+    let base = name_base(config, facts);
     write_front_matter(&mut out, &base, config, facts);
     write_introduction(&mut out, &base, config, facts);
+    write_lineage(&mut out, &base, facts);
     usage::write_section(&mut out, config, facts);
     client::write_section(&mut out, config, facts);
     write_data(&mut out, config, facts);
@@ -52,6 +56,12 @@ pub fn card(config: &RunConfig, facts: &Facts) -> String {
     out
 }
 
+/// The model that the first run began with.
+fn name_base(config: &RunConfig, facts: &Facts) -> String {
+    let known = Some(facts.lineage.base_model.clone()).filter(|name| !name.is_empty());
+    known.unwrap_or_else(|| display_name(&config.model.path))
+}
+
 fn write_front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &Facts) {
     let task = if facts.images { "image-text-to-text" } else { "text-generation" };
     let library = if facts.adapter {
@@ -66,15 +76,20 @@ fn write_front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &
         "---\nlibrary_name: {library}\npipeline_tag: {task}\nbase_model: {}",
         quote(base).replace('<', "\\u003c")
     );
-    let relation = if facts.adapter { "adapter" } else { "finetune" };
+    for (key, value) in &facts.licence {
+        let _ = writeln!(out, "{key}: {}", quote(value).replace('<', "\\u003c"));
+    }
+    let relation = if facts.adapter && facts.lineage.runs.len() < 2 { "adapter" } else { "finetune" };
     let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
-    for tag in list_method_tags(config).into_iter().filter(|_| !facts.is_start_model) {
+    let has_used_labels = facts.lineage.runs.iter().any(|run| run.tags.iter().all(|tag| tag != LABEL_FREE));
+    let applies = |tag: &&str| !facts.is_start_model && !(has_used_labels && *tag == LABEL_FREE);
+    for tag in list_method_tags(config).into_iter().filter(applies) {
         let _ = writeln!(out, "- {tag}");
     }
     let _ = writeln!(out, "---\n");
 }
 
-fn list_method_tags(config: &RunConfig) -> Vec<&'static str> {
+pub(crate) fn list_method_tags(config: &RunConfig) -> Vec<&'static str> {
     let kind = config.objective.kind;
     let reward = config.rollout.reward.rule();
     let tags: &[&str] = match kind {
@@ -90,7 +105,7 @@ fn list_method_tags(config: &RunConfig) -> Vec<&'static str> {
     let is_label_free =
         (reward.by_vote || config.gives_function(quorum_core::config::GroundTruth::Majority) || !kind.uses_rewards())
             && !config.teacher.has_known_labels();
-    tags.iter().copied().filter(|tag| *tag != "label-free" || is_label_free).collect()
+    tags.iter().copied().filter(|tag| *tag != LABEL_FREE || is_label_free).collect()
 }
 
 fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &Facts) {
@@ -98,10 +113,11 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
     let outcome = &facts.outcome;
     let prompt = if outcome.prompt.is_empty() { String::new() } else { format!("Prompt: {}.\n\n", outcome.prompt) };
     if facts.is_start_model {
-        let _ = write!(
-            out,
-            "# {base}, with a prompt from Quorum\n\nThese are the base model's weights, **untrained**.\n\n{prompt}"
-        );
+        let weights = match facts.lineage.runs.len() {
+            0 => "the base model's weights, **untrained**",
+            _ => "the weights of the runs below, **not trained any further**",
+        };
+        let _ = write!(out, "# {base}, with a prompt from Quorum\n\nThese are {weights}.\n\n{prompt}");
         return;
     }
     let _ = writeln!(out, "# {base}, trained with Quorum\n");
@@ -127,6 +143,29 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
         "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use \
          hold, and those of the data below. No further rights are granted.\n"
     );
+}
+
+/// Lists the runs of a model that more than this run has trained.
+fn write_lineage(out: &mut String, base: &str, facts: &Facts) {
+    let runs = &facts.lineage.runs;
+    if runs.len() <= usize::from(!facts.is_start_model) {
+        return;
+    }
+    let _ = writeln!(
+        out,
+        "## Runs\n\nThe first of these runs began with {}, and each other with the model of the run before it. Each \
+         result is against that run's own start model.\n\n| run | id | data | steps | method | result |\n\
+         |---|---|---|---|---|---|",
+        markdown(base)
+    );
+    for run in runs {
+        let cells = [&run.name, &run.run_id, &run.data, &run.steps.to_string(), &run.tags.join(", "), &run.outcome];
+        let _ = writeln!(out, "| {} |", cells.map(|cell| markdown(cell)).join(" | "));
+    }
+    if facts.adapter {
+        let _ = writeln!(out, "\n**This adapter belongs on the model of the last run but one**, and not on the first.");
+    }
+    let _ = writeln!(out);
 }
 
 fn write_data(out: &mut String, config: &RunConfig, facts: &Facts) {

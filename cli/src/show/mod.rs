@@ -1,6 +1,7 @@
 //! What the user sees: progress while a run goes, a table and report.json at its end.
 
 pub mod card;
+mod changes;
 pub(crate) mod frame;
 pub(crate) mod json_lines;
 mod line;
@@ -11,6 +12,7 @@ mod metric_lines;
 mod print;
 mod progress;
 mod report;
+pub(crate) mod runs;
 pub(crate) mod stages;
 mod table;
 

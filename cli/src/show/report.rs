@@ -6,6 +6,7 @@ use quorum_core::health::fields::FIELD_RULES;
 use quorum_core::health::{Health, Level, assess_with_fields};
 use quorum_preflight::prepare::decisions::{self, Decision};
 use quorum_store::findings::Findings;
+use quorum_store::findings::answers::ChangeSummary;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
 use quorum_store::upgrade::LOADER;
@@ -96,6 +97,9 @@ pub struct Report {
     /// The settings that Quorum chose, with their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub choices: Vec<Decision>,
+    /// The answers that training changed. Absent if no trained model was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<ChangeSummary>,
 }
 
 /// Makes the report of a run with `questions` evaluation questions.
@@ -164,6 +168,7 @@ pub fn report(
         mismatch_nats_max: read_step_metric(history, "mismatch_nats").reduce(f64::max),
         known_labels: history.known_summary(),
         choices: decisions::read(history),
+        changes: None,
     })
 }
 

@@ -1,6 +1,7 @@
 //! The table at the end of a run: held-out accuracy before and after with 95 % intervals, and the paths of the outputs.
 
 use super::card::fields::rows_by_field;
+use super::changes::format_changes;
 use super::line::wrap_words;
 use super::measures::MEASURES;
 use super::report::{EvalReport, Report};
@@ -24,6 +25,9 @@ pub fn table(report: &Report) -> String {
     out += &(outcome_lines.join("\n") + "\n\n");
     write_rewards(&mut out, &report.eval);
     write_accuracy(&mut out, &report.eval);
+    if let Some(changes) = report.changes.as_ref().filter(|changes| changes.counts.changed > 0) {
+        out += &(format_changes(changes) + "\n");
+    }
     write_training_summary(&mut out, report);
     write_skipped(&mut out, report);
     write_paths(&mut out, report);
@@ -214,6 +218,7 @@ mod tests {
         };
         let report = Report {
             choices: Vec::new(),
+            changes: None,
             warnings: Vec::new(),
             best: None,
             drift: None,

@@ -76,6 +76,26 @@
       ...labels.map(({ item, text }) => new Option(text, item)), ...more);
   }
 
+  // Offers rows to open. Without a search, these are the skipped ones.
+  function offerRows(title, rows) {
+    $('more').hidden = !rows.length && !$('find').value;
+    $('more').replaceChildren(new Option(title, ''), ...rows.map(({ item, text }) => new Option(text, item)));
+  }
+
+  async function find() {
+    const text = $('find').value.trim();
+    if (!text) return offerRows('Go back to a skipped one', state.skipped);
+    const found = await request({ action: 'find', text });
+    if (text !== $('find').value.trim()) return undefined;
+    return offerRows(found.length ? `${found.length} found` : 'None found', found);
+  }
+
+  function openOffered(item) {
+    document.activeElement.blur();
+    $('find').value = '';
+    if (item) pickItem(item, view);
+  }
+
   // Shows a view, after the server has given its state.
   async function show(next, wanted) {
     const isOver = Boolean(state.next_step), keepsFocus = document.activeElement === $('group');
@@ -93,7 +113,7 @@
     if (!isFormShown()) form.close();
     $('grid').hidden = view !== 'grid';
     $('done').hidden = view !== 'queue' || Boolean(findDue());
-    $('done').textContent = isOver ? `The review is saved${state.written ? ' in ' + state.written : ''}, and you can close this page. Next, ${state.next_step}` : `You have seen every ${state.is_form ? 'document' : 'image'}.`;
+    $('done').textContent = isOver ? `The review is saved${state.written ? ' in ' + state.written : ''}, and you can close this page. Next, ${state.next_step}` : `You have seen every ${state.is_form ? 'document' : 'image'}.${state.skipped.length ? ' The list above has those that you skipped.' : ''}`;
     $('views').hidden = $('tools').hidden = isOver;
     $('left').hidden = !state.estimate && !findDue();
     $('undo').disabled = state.decisions === 0;
@@ -103,6 +123,7 @@
     showConflicts();
     showAdvice();
     showChanges();
+    if (!$('find').value) find();
     if (isFormShown()) form.focus(view === 'picked' && row.item);
     if (view === 'grid' && !keepsFocus) grid.focus();
   }
@@ -209,7 +230,7 @@
   }
 
   addEventListener('keydown', (event) => {
-    if (!state || state.next_step || event.target === $('changed')) return;
+    if (!state || state.next_step || event.target.matches?.('#changed, #find, #more')) return;
     // Safari ends a composition before the Enter that confirms it arrives, and marks that only by this code.
     if (event.isComposing || event.keyCode === 229) return;
     const act = command(event);
@@ -227,6 +248,13 @@
     target.blur();
     if (target.value) pickItem(target.value, view);
   });
+  $('find').addEventListener('input', () => find().catch(() => {}));
+  $('find').addEventListener('keydown', async ({ key }) => {
+    if (key !== 'Enter' || !$('find').value.trim()) return;
+    await find();
+    if ($('more').length > 1) openOffered($('more').options[1].value);
+  });
+  $('more').addEventListener('change', ({ target }) => openOffered(target.value));
   // A restarted command prints the same address with a new token.
   addEventListener('hashchange', () => send({ action: 'state' }));
   send({ action: 'state' });

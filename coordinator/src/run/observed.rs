@@ -59,6 +59,7 @@ impl Observed {
     /// Reports a new phase.
     pub(super) fn enter(&mut self, now: Seconds, phase: Phase) {
         self.tally.step.enter(now, phase);
+        self.tally.pace.end_test(now);
         self.tally.teacher = TeacherVotes::default();
         self.observer.event(&Event::Phase(phase));
     }
@@ -118,6 +119,9 @@ impl Observed {
         }
         if grants.iter().any(|g| g.task.purpose == TaskKind::Teach) {
             self.tally.pace.ask(now);
+        }
+        if grants.iter().any(|g| g.task.purpose.grades()) {
+            self.tally.pace.begin_test(now);
         }
         metric::COORDINATOR_LEASES_GRANTED.with([]).increment(grants.len() as u64);
         if self.observer.traces() {
@@ -215,10 +219,7 @@ impl Observed {
             metrics,
             seconds: record.took.seconds,
             tokens_per_second: record.took.tokens_per_second,
-            seconds_left: self
-                .tally
-                .pace
-                .seconds_left(steps - (request.step + 1), terms.questions_for_teachers(request.step + 1)),
+            seconds_left: self.tally.pace.seconds_left(terms, request.step + 1),
             timings: request.timings.clone(),
         });
     }

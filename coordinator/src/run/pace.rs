@@ -1,6 +1,6 @@
 //! Step timings, and the estimate of the remaining time.
 
-use quorum_scheduler::{Phase, Seconds};
+use quorum_scheduler::{Phase, Seconds, Terms};
 use quorum_store::record::step_metrics::parts_of_step;
 
 /// Weight of the newest step in the moving average of the step time.
@@ -73,6 +73,9 @@ pub(super) struct Pace {
     /// When the teacher started answering, and its most recent time per question in seconds.
     teacher_started: Option<Seconds>,
     seconds_per_question: f64,
+    /// When the running test got its first lease, and how long the last one took.
+    test_started: Option<Seconds>,
+    seconds_per_test: f64,
 }
 
 impl Pace {
@@ -101,8 +104,27 @@ impl Pace {
         }
     }
 
-    /// Estimated seconds for `steps` more steps and `questions` more teacher answers.
-    pub(super) fn seconds_left(&self, steps: u64, questions: u64) -> f64 {
-        self.smoothed * steps as f64 + self.seconds_per_question * questions as f64
+    /// Records a lease of a test; the first one starts the clock.
+    pub(super) fn begin_test(&mut self, now: Seconds) {
+        self.test_started.get_or_insert(now);
+    }
+
+    /// Records that any running test is over.
+    pub(super) fn end_test(&mut self, now: Seconds) {
+        if let Some(began) = self.test_started.take() {
+            self.seconds_per_test = now - began;
+        }
+    }
+
+    /// Estimated seconds for the steps after the `committed` ones, with their teachers' answers and their tests.
+    pub(super) fn seconds_left(&self, terms: &Terms, committed: u64) -> f64 {
+        let steps = terms.steps.saturating_sub(committed);
+        if steps == 0 {
+            return 0.0;
+        }
+        let count_periodic_tests = |until: u64| until.checked_div(terms.eval_every).unwrap_or(0);
+        let tests = count_periodic_tests(terms.steps - 1) - count_periodic_tests(committed) + 1;
+        let of_teachers = self.seconds_per_question * terms.questions_for_teachers(committed) as f64;
+        self.smoothed * steps as f64 + of_teachers + self.seconds_per_test * tests as f64
     }
 }

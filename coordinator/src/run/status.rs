@@ -83,7 +83,7 @@ impl Actor {
                 "wait_seconds": wait,
                 "train_seconds": train,
                 "tokens_per_second": newest.tokens_per_second,
-                "seconds_left": tally.pace.seconds_left(steps - committed, self.state.terms().questions_for_teachers(committed)),
+                "seconds_left": tally.pace.seconds_left(self.state.terms(), committed),
             })
         });
         let tasks_per_row = match (self.state.phase(), self.inputs.sample_only) {

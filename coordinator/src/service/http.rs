@@ -37,7 +37,7 @@ pub(super) fn router(shared: Shared, look: Look, metrics: PrometheusHandle) -> R
         .route("/healthz", get(health))
         .route("/readyz", get(ready))
         .with_state(HttpState { shared, look, metrics })
-        .merge(crate::web::router(source, Vec::new()))
+        .merge(crate::web::router(source.into(), Vec::new()))
 }
 
 async fn metrics_page(State(page): State<HttpState>) -> Response {

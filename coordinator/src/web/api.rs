@@ -6,9 +6,11 @@
 //! # Routes
 //!
 //! - `/run`: `run_id`, `run_dir`, `model`, `method`, `live`, `steps`, `committed`, `outcome`, `verdict`, `halted`,
-//!   `evaluations`, `drift_checks`, `drift_advice`, `status`, `extended_from`, `note`, `config_toml`, `config_digest`
-//!   and `weights_sha256`.
+//!   `evaluations`, `answer_sets`, `drift_checks`, `drift_advice`, `drift_caveat`, `suspect_settings`, `status`,
+//!   `extended_from`, `note`, `config_toml`, `config_digest` and `weights_sha256`.
 //! - `/runs`: The runs being compared. Further runs have the same routes under `/runs/1`, `/runs/2` and so on.
+//! - `/comparison`: Those `runs` with their `outcome`, `accuracy` and difference `against_first`, and the `settings`
+//!   in which they differ. `/comparison/N/changes` is like `/changes`, from the first run's model to that of run N.
 //! - `/steps?from=N&keys=a,b`: `from`, `count` and `columns`, named as in `metrics.jsonl` and `timing.jsonl`, to six
 //!   significant digits.
 //! - `/steps.csv`: All metrics at full precision.
@@ -17,6 +19,8 @@
 //! - `/groups/STEP/SLOT`: One group's `question`, `id`, `label`, `images`, `responses` and other `visits` to the
 //!   question. Pruned texts are null.
 //! - `/evaluations/STEP`: The greedy responses of one evaluation, with their questions and labels.
+//! - `/changes`: The numbers of answers that were `compared`, `changed`, `fixed` and `broken` since the start model,
+//!   the `commonest` changes, and a page of the `matching` `rows`.
 //! - `/prompts/ROW`: All groups for one question, oldest first.
 //! - `/voters?offset=N`: Null without voters. Otherwise their names as `voters`, and for each of the `questions` its
 //!   `weighing`, `notes` on suspect voters and any `warning`. `differing` counts the rows on which they differ, and
@@ -36,17 +40,29 @@
 //!
 //! # Parameters of `/groups`
 //!
-//! - `step`: One step. The default is the newest 16, or all steps with `text`.
+//! - `step`: One step. The default is the newest 16, or all steps if any of the next five parameters is given. That
+//!   search stops after 100,000 groups or two seconds.
 //! - `outcome`: `used`, `zero_variance`, `tie`, `no_majority`, `below_threshold` or `above_band`.
 //! - `missing=true`: At least one response has no answer.
+//! - `wrong=true`: The majority is not the row's label.
 //! - `max_agreement`: An upper bound from 0 to 1.
-//! - `text`: Part of a question or answer, an id, or `row N`. The search stops after 100,000 groups or two seconds.
+//! - `text`: Part of a question or answer, an id, or `row N`.
 //! - `order`: `newest` (default), `agreement` (lowest first) or `change` (largest shift in votes first).
-//! - `limit`: 1 to 500 (default 100).
+//! - `offset`, `limit`: The groups to skip, and 1 to 500 (default 100).
+//!
+//! # Parameters of `/changes`
+//!
+//! - `origin`, `step`: One of the run's `answer_sets`. The origin is `test`, `comparison` or `drift`.
+//! - `show`: `changed` (default), `fixed`, `broken` or `all`.
+//! - `pattern`: The index of one of the `commonest` changes.
+//! - `offset`, `limit`: The rows to skip, and 1 to 500 (default 24).
 
+use super::changes::ChangeFilter;
 use super::groups::{self, Filter};
 use super::source::{ApiError, LISTENERS, Source};
+use super::versus::{self, RunsCompared};
 use super::voters::{Page, weighed};
+use super::watched::WatchedRun;
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{OriginalUri, Path, Query, State};
@@ -66,7 +82,49 @@ const BEAT: Duration = Duration::from_secs(1);
 
 type Served = Result<Json<Value>, ApiError>;
 
-pub(super) async fn run(State(source): State<Arc<Source>>) -> Served {
+/// The runs on the page, of which the first is its own.
+type AllRuns = Arc<[WatchedRun]>;
+
+pub(super) async fn runs(State(all): State<AllRuns>) -> Json<Value> {
+    let name = |source: Arc<Source>| json!({ "run_id": source.run_id, "run_dir": source.run_dir });
+    Json(all.iter().map(WatchedRun::source).map(name).collect())
+}
+
+pub(super) async fn comparison(State(all): State<AllRuns>) -> Result<Json<RunsCompared>, ApiError> {
+    let mut sources = Vec::new();
+    for run in all.iter() {
+        sources.push(run.refresh().await);
+    }
+    versus::compare_runs(&sources).await.map(Json)
+}
+
+pub(super) async fn changes_between_runs(
+    State(all): State<AllRuns>,
+    index: Result<Path<usize>, PathRejection>,
+    query: Result<Query<ChangeFilter>, QueryRejection>,
+) -> Served {
+    let Path(index) = index.map_err(misplaced)?;
+    let Query(filter) = query.map_err(bad)?;
+    filter.check()?;
+    let (first, other) =
+        all.first().zip(all.get(index)).ok_or_else(|| ApiError::NotFound(format!("there is no run {index}")))?;
+    versus::list_changes(&first.source(), &other.source(), filter).await.map(Json)
+}
+
+pub(super) async fn changes(
+    State(source): State<Arc<Source>>,
+    query: Result<Query<ChangeFilter>, QueryRejection>,
+) -> Served {
+    let Query(filter) = query.map_err(bad)?;
+    filter.check()?;
+    let status = source.status().await;
+    let outcome = source.find_outcome(&status).await?;
+    let set = filter.choose_set(&source.list_answer_sets(&status, &outcome).await?)?;
+    source.read(move |source| super::changes::list(source, set, &filter)).await.map(Json)
+}
+
+pub(super) async fn run(State(run): State<WatchedRun>) -> Served {
+    let source = run.refresh().await;
     let mut overview = source.overview().await?;
     if let Some(object) = overview.as_object_mut() {
         object.insert("config_toml".into(), source.inputs.published_toml().into());
@@ -141,7 +199,7 @@ pub(super) async fn image(
 ) -> Result<Response, ApiError> {
     let Path(hash) = hash.map_err(misplaced)?;
     let requested = hash.clone();
-    let bytes = source.read(move |source| Ok(source.inputs.blob(&requested))).await?;
+    let bytes = source.read(move |source| Ok(source.read_image(&requested))).await?;
     let bytes = bytes.ok_or_else(|| ApiError::NotFound(format!("there is no image {hash}")))?;
     let kind = image_type(&bytes).ok_or_else(|| ApiError::NotFound(format!("{hash} is no image")))?;
     // Content-addressed data never changes.

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Steps listed when the filter names neither a step nor a text; also the batch size of a text search.
+/// Steps listed without a filter; also the batch size of a search.
 const STEPS: u64 = 16;
-/// Limits of a text search: groups scanned, and time.
+/// Limits of a search: groups scanned, and time.
 const SEARCHED: usize = 100_000;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Default and maximum number of groups in a response.
@@ -46,16 +46,26 @@ pub struct Filter {
     pub outcome: Option<Outcome>,
     /// Only groups with a response that has no answer.
     pub missing: bool,
+    /// Only groups whose majority is not their row's label.
+    pub wrong: bool,
     /// Only groups with at most this agreement.
     pub max_agreement: Option<f64>,
     /// Only groups whose question or answers contain this text, or whose record has this id or row.
-    /// Searches the whole run.
     pub text: Option<String>,
     pub order: Order,
+    pub offset: usize,
     pub limit: Option<usize>,
+    /// Leaves out the older steps even if it selects groups, for a caller that only wants examples.
+    #[serde(skip)]
+    pub is_recent_only: bool,
 }
 
 impl Filter {
+    fn searches_whole_run(&self) -> bool {
+        let by_vote = self.outcome.is_some() || self.missing || self.wrong || self.max_agreement.is_some();
+        (by_vote || self.text.is_some()) && !self.is_recent_only
+    }
+
     /// Validates the parameters.
     ///
     /// # Errors
@@ -90,32 +100,31 @@ pub fn list(source: &Source, filter: &Filter) -> Result<Value, ApiError> {
     // Include the open step, if there is one.
     let open = (committed + 1).min(source.inputs.config.run.steps.max(committed));
     // Steps as the ledger counts them, from 0: the first that may be read, and the one after the last.
-    let (least, until) = match (filter.step, &filter.text) {
-        (Some(step), _) => (step.saturating_sub(1), step),
-        (None, Some(_)) => (0, open),
-        (None, None) => (open.saturating_sub(STEPS), open),
+    let (least, until) = match filter.step {
+        Some(step) => (step.saturating_sub(1), step),
+        None if filter.searches_whole_run() => (0, open),
+        None => (open.saturating_sub(STEPS), open),
     };
     let needle = filter.text.as_deref().map(Needle::new);
     let limit = filter.limit.unwrap_or(LIMIT).min(MAX_GROUPS);
     let began = Instant::now();
     let mut from = until;
     let mut searched = 0;
+    let mut matching = 0;
     let mut found = Vec::new();
     while from > least && (searched == 0 || (searched < SEARCHED && began.elapsed() < SEARCH_TIMEOUT)) {
         let next = from.saturating_sub(STEPS).max(least);
         let rows = voted(source, next, from)?;
         searched += rows.len();
+        let kept = found.len();
         pick(source, filter, needle.as_ref(), &rows, &mut found)?;
+        matching += found.len() - kept;
+        // The sort is stable, so ties stay newest first.
+        found.sort_by(|a, b| a.0.total_cmp(&b.0));
+        found.truncate(filter.offset.saturating_add(limit));
         from = next;
-        // Older groups would sort after the limit.
-        if needle.is_some() && filter.order == Order::Newest && found.len() >= limit {
-            break;
-        }
     }
-    // The sort is stable, so ties stay newest first.
-    found.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let matching = found.len();
-    let groups: Vec<Value> = found.into_iter().take(limit).map(|(_, group)| group).collect();
+    let groups: Vec<Value> = found.into_iter().skip(filter.offset).map(|(_, group)| group).collect();
     Ok(json!({
         "from": from + 1, "to": until, "whole": from == least, "searched": searched, "matching": matching, "groups": groups
     }))
@@ -133,8 +142,13 @@ fn pick(
     for (row, vote) in rows {
         let change = earlier.get(&(row.step, row.slot)).copied();
         let record = source.inputs.prompt_record(row.prompt);
+        let is_wrong = || {
+            let label = source.inputs.training_label(row.prompt);
+            label.zip(vote.winner()).is_some_and(|(label, winner)| !label.accepts_cluster(winner))
+        };
         let passes = filter.outcome.is_none_or(|o| o == vote.outcome)
             && (!filter.missing || vote.missing > 0)
+            && (!filter.wrong || is_wrong())
             && filter.max_agreement.is_none_or(|most| f64::from(vote.agreement) <= most)
             && needle.is_none_or(|needle| needle.is_in(row.prompt, vote, record))
             && (filter.order != Order::Change || change.is_some());

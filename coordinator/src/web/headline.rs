@@ -1,16 +1,21 @@
 //! The top of the dashboard: the run's model and method, and what has been measured so far.
 
-use quorum_core::config::{ObjectiveKind, RunConfig};
+use quorum_core::config::{self, ObjectiveKind, RunConfig};
 use quorum_core::fusion::voter;
+use quorum_core::health::Health;
 use quorum_core::reward::RewardSource;
+use quorum_store::record::shared::share_settings;
+use quorum_store::rundir::START_MODEL;
 use quorum_votes::outcome::{Level, Outcome, TestRows};
 use serde_json::Value;
 
-/// A model's hub name or folder. A folder that is just called `model` gets its parent's name too.
+const LEARNING_RATE: &str = "optim.learning_rate";
+
+/// A model's hub name or folder. A folder whose name says nothing gets its parent's name too.
 pub(super) fn name_model(path: &str) -> String {
-    match path.trim_end_matches('/').strip_suffix("/model") {
-        Some(parent) => format!("{}/model", voter::name(parent)),
-        None => voter::name(path),
+    match path.trim_end_matches('/').rsplit_once('/') {
+        Some((parent, folder @ ("model" | START_MODEL))) => format!("{}/{folder}", voter::name(parent)),
+        _ => voter::name(path),
     }
 }
 
@@ -38,6 +43,19 @@ pub(super) fn describe_method(config: &RunConfig) -> String {
         ObjectiveKind::Distillation => "self-distillation".to_owned(),
         other => format!("{} on {signal}", format!("{other:?}").to_uppercase()),
     }
+}
+
+/// The settings to look at if training goes wrong, each with its value.
+pub(super) fn list_suspect_settings(health: &Health, outcome: &Outcome, config: &RunConfig) -> Vec<String> {
+    let mut keys = health.reasons.first().map(|reason| reason.keys.to_vec()).unwrap_or_default();
+    if outcome.level == Level::Worse && !keys.contains(&LEARNING_RATE) {
+        keys.insert(0, LEARNING_RATE);
+    }
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    let settings = share_settings(config);
+    keys.iter().filter_map(|key| Some(format!("{key} = {}", config::at(&settings, key)?))).collect()
 }
 
 /// The outcome while a model only answers questions, for example as a voter before training.

@@ -1,6 +1,7 @@
 //! The dashboard: static files without a build step, and the JSON API behind it. Read-only.
 
 mod api;
+mod changes;
 mod columns;
 mod door;
 mod groups;
@@ -16,8 +17,10 @@ mod teacher;
 mod tests;
 mod thumbnail;
 mod validation;
+mod versus;
 mod visits;
 mod voters;
+mod watched;
 
 pub(crate) use api::has_listeners;
 pub use api::image_type;
@@ -25,6 +28,8 @@ pub use door::{Door, welcoming};
 pub use host::local_names;
 pub use report::report_page;
 pub use source::Source;
+pub use versus::{ComparedRun, RunsCompared, compare_runs};
+pub use watched::WatchedRun;
 
 use axum::Router;
 use axum::http::header;
@@ -54,15 +59,16 @@ macro_rules! file {
 
 /// Routes of the dashboard and its API. The `further` runs, for comparison with the first, are under `runs/1`,
 /// `runs/2`, …
-pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
-    let named = std::iter::once(&source)
-        .chain(&further)
-        .map(|s| serde_json::json!({ "run_id": s.run_id, "run_dir": s.run_dir }));
-    let runs = axum::Json(serde_json::Value::Array(named.collect()));
-    let mut api = routes(source).route("/runs", get(|| async { runs }));
-    for (i, source) in further.into_iter().enumerate() {
-        api = api.nest(&format!("/runs/{}", i + 1), routes(source));
+pub fn router(first: WatchedRun, further: Vec<WatchedRun>) -> Router {
+    let mut api = routes(first.clone());
+    for (i, run) in further.iter().enumerate() {
+        api = api.nest(&format!("/runs/{}", i + 1), routes(run.clone()));
     }
+    let of_all = Router::new()
+        .route("/runs", get(api::runs))
+        .route("/comparison", get(api::comparison))
+        .route("/comparison/{run}/changes", get(api::changes_between_runs));
+    let api = api.merge(of_all.with_state(Arc::from_iter(std::iter::once(first).chain(further))));
     let api = api.fallback(api::unknown).method_not_allowed_fallback(api::read_only);
     Router::new()
         .route("/", file!("index.html", "text/html; charset=utf-8"))
@@ -70,7 +76,8 @@ pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
         .route("/app.js", file!("app.js", "text/javascript; charset=utf-8"))
         .route("/groups.js", file!("groups.js", "text/javascript; charset=utf-8"))
         .route("/voters.js", file!("voters.js", "text/javascript; charset=utf-8"))
-        .route("/validation.js", file!("validation.js", "text/javascript; charset=utf-8"))
+        .route("/changes.js", file!("changes.js", "text/javascript; charset=utf-8"))
+        .route("/runs.js", file!("runs.js", "text/javascript; charset=utf-8"))
         .route("/charts.js", file!("charts.js", "text/javascript; charset=utf-8"))
         .route("/uplot.js", file!("vendor/uPlot.iife.min.js", "text/javascript; charset=utf-8"))
         .route("/uplot.css", file!("vendor/uPlot.min.css", "text/css; charset=utf-8"))
@@ -78,7 +85,8 @@ pub fn router(source: Arc<Source>, further: Vec<Arc<Source>>) -> Router {
 }
 
 /// The API of one run.
-fn routes(source: Arc<Source>) -> Router {
+fn routes(run: WatchedRun) -> Router {
+    let source = run.source();
     let data_routes = Router::new()
         .route("/run", get(api::run))
         .route("/steps", get(api::steps))
@@ -87,9 +95,10 @@ fn routes(source: Arc<Source>) -> Router {
         .route("/groups/{step}/{slot}", get(api::detail))
         .route("/voters", get(api::voters))
         .route("/evaluations/{step}", get(api::evaluation))
+        .route("/changes", get(api::changes))
         .route("/prompts/{row}", get(api::prompt));
     let data_routes = if source.is_live() { source.snapshots.share(data_routes) } else { data_routes };
-    data_routes.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(source)
+    data_routes.route("/images/{hash}", get(api::image)).route("/events", get(api::events)).with_state(run)
 }
 
 impl Source {

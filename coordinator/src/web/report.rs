@@ -2,12 +2,15 @@
 //! It needs no server and loads nothing. It is meant for sharing, so it holds no original image, no folder of a path,
 //! and nothing of a row but what its question and its answers show.
 
+use super::changes::{self, ChangeFilter};
 use super::groups::{self, Filter, Order};
 use super::source::{ApiError, Source};
 use super::thumbnail::make_thumbnail;
 use quorum_core::vote::Outcome;
 use quorum_data::decode::Limits;
+use quorum_store::findings::answers::AnswerSet;
 use quorum_store::record::shared::{PathShortener, share_settings, shorten_path};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -17,8 +20,13 @@ use std::sync::Arc;
 const NEWEST: usize = 8;
 const LEAST: usize = 8;
 const OF_OUTCOME: usize = 4;
-/// Budget for the embedded images, in encoded bytes.
+/// The budget for the images of the groups, and that for those of the changed answers, in encoded bytes.
 const IMAGES: usize = 8 << 20;
+/// The longer side of those images, in pixels.
+const GROUP_SIDE: u32 = 512;
+const CHANGE_SIDE: u32 = 256;
+/// The changed rows that come with their whole responses.
+const WITH_RESPONSES: usize = 200;
 /// Fields of a group that may name a person: its file, its id and its own system message.
 const PRIVATE_FIELDS: [&str; 3] = ["name", "id", "system"];
 const NOTICE: &str = "<p class=\"notice\">This report holds examples from the run's data: questions, labels, \
@@ -31,32 +39,27 @@ const NOTICE: &str = "<p class=\"notice\">This report holds examples from the ru
 pub async fn report_page(source: &Arc<Source>) -> Result<String, ApiError> {
     let mut overview = source.overview().await?;
     overview["run_dir"] = shorten_path(&source.run_dir).into();
+    overview["quoted_dir"] = quorum_core::shell::word(&shorten_path(&source.run_dir)).into();
     source.read(move |source| assemble(source, overview)).await
 }
 
-fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
+fn assemble(source: &Source, mut overview: Value) -> Result<String, ApiError> {
     let steps = source.columns()?.json(0, &[]);
     let (list, details) = samples(source)?;
-    let mut images = Map::new();
-    let mut budget = IMAGES;
     let config = &source.inputs.config;
     let voters = super::voters::weighed(source, &Default::default())?;
+    let changes = list_all_changes(source, &mut overview)?;
+
+    let mut thumbnails = Thumbnails { source, by_hash: Map::new() };
     let of_groups = details.iter().filter_map(|(_, g)| g.get("images")?.as_array()).flatten();
     let of_voters = voters["rows"].as_array().into_iter().flatten().map(|row| &row["image"]);
-    let hashes: BTreeSet<&str> = of_groups.chain(of_voters).filter_map(Value::as_str).collect();
-    for hash in hashes {
-        let Some(bytes) = source.inputs.blob(hash) else { continue };
-        let thumbnail = make_thumbnail(&bytes, &Limits::from(&config.data));
-        let Some(thumbnail) = thumbnail.filter(|url| url.len() <= budget) else { continue };
-        budget -= thumbnail.len();
-        images.insert(hash.to_owned(), thumbnail.into());
-    }
+    thumbnails.add(of_groups.chain(of_voters), GROUP_SIDE);
+    let of_changes = changes["rows"].as_array().into_iter().flatten().filter_map(|row| row["images"].as_array());
+    thumbnails.add(of_changes.flatten(), CHANGE_SIDE);
+    let images = thumbnails.by_hash;
+
     let mut answers = Map::new();
-    let evaluated = overview["evaluations"].as_object().into_iter().flatten().filter_map(|(step, _)| step.parse().ok());
-    let evaluated = BTreeSet::<u64>::from_iter(evaluated);
-    for &step in evaluated.first().into_iter().chain(evaluated.last()) {
-        answers.insert(format!("evaluations/{step}"), super::validation::list_responses(source, step)?);
-    }
+    answers.insert("changes".into(), changes);
     answers.insert("run".into(), overview);
     answers.insert("steps".into(), steps);
     answers.insert("groups".into(), list);
@@ -68,6 +71,42 @@ fn assemble(source: &Source, overview: Value) -> Result<String, ApiError> {
     PathShortener::new(config, &source.run_dir).shorten(&mut answers);
     answers["run"]["config_toml"] = share_settings(config).to_string().into();
     Ok(page(&json!({ "answers": answers, "images": images })))
+}
+
+/// The changed rows of the run's most telling set of answers, which then is the only one in the `overview`.
+fn list_all_changes(source: &Source, overview: &mut Value) -> Result<Value, ApiError> {
+    let set = AnswerSet::deserialize(&overview["answer_sets"][0]).ok().filter(|set| set.step > 0);
+    overview["answer_sets"] = json!(Vec::from_iter(set));
+    let Some(set) = set else { return Ok(Value::Null) };
+    let mut changes = changes::list(source, set, &ChangeFilter { limit: Some(usize::MAX), ..ChangeFilter::default() })?;
+    for row in changes["rows"].as_array_mut().into_iter().flatten().skip(WITH_RESPONSES) {
+        row["before"]["response"] = Value::Null;
+        row["after"]["response"] = Value::Null;
+    }
+    Ok(changes)
+}
+
+struct Thumbnails<'a> {
+    source: &'a Source,
+    by_hash: Map<String, Value>,
+}
+
+impl Thumbnails<'_> {
+    /// Adds these images in their order, until they have used up their budget.
+    fn add<'a>(&mut self, hashes: impl Iterator<Item = &'a Value>, longest_side: u32) {
+        let limits = Limits::from(&self.source.inputs.config.data);
+        let mut used = 0;
+        for hash in hashes.filter_map(Value::as_str) {
+            if used < IMAGES
+                && !self.by_hash.contains_key(hash)
+                && let Some(bytes) = self.source.read_image(hash)
+                && let Some(thumbnail) = make_thumbnail(&bytes, &limits, longest_side)
+            {
+                used += thumbnail.len();
+                self.by_hash.insert(hash.to_owned(), thumbnail.into());
+            }
+        }
+    }
 }
 
 /// Removes them from every group, wherever it is listed.
@@ -91,8 +130,13 @@ fn remove_private_fields(value: &mut Value) {
 /// The list of example groups, and the details of each: the newest, those with least agreement, and some of every
 /// outcome.
 fn samples(source: &Source) -> Result<(Value, Vec<(String, Value)>), ApiError> {
-    let filter =
-        |order, outcome: Option<Outcome>, limit| Filter { order, outcome, limit: Some(limit), ..Filter::default() };
+    let filter = |order, outcome: Option<Outcome>, limit| Filter {
+        order,
+        outcome,
+        limit: Some(limit),
+        is_recent_only: true,
+        ..Filter::default()
+    };
     let mut filters = vec![
         filter(Order::Newest, Some(Outcome::Used), NEWEST),
         filter(Order::Agreement, None, LEAST),
@@ -139,7 +183,8 @@ fn page(data: &Value) -> String {
         ("charts.js", include_str!("../../web/charts.js")),
         ("groups.js", include_str!("../../web/groups.js")),
         ("voters.js", include_str!("../../web/voters.js")),
-        ("validation.js", include_str!("../../web/validation.js")),
+        ("changes.js", include_str!("../../web/changes.js")),
+        ("runs.js", include_str!("../../web/runs.js")),
         ("app.js", include_str!("../../web/app.js")),
     ];
     for (name, text) in files {

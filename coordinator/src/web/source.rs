@@ -2,7 +2,7 @@
 //! the live coordinator, if any.
 
 use super::columns::Columns;
-use super::headline::{describe_answering, describe_method, name_model, summarize_evaluations};
+use super::headline::{describe_answering, describe_method, list_suspect_settings, name_model, summarize_evaluations};
 use super::news::News;
 use super::snapshots::Snapshots;
 use super::visits::Visits;
@@ -11,9 +11,12 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorum_core::RunConfig;
+use quorum_core::drift::DriftVerdict;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::health::{Health, Probe, assess_with_fields};
+use quorum_data::dataset::AcceptedRows;
 use quorum_store::findings::Findings;
+use quorum_store::findings::answers::{AnswerReader, AnswerSet, AnswersError, LoadedAnswers};
 use quorum_store::ledger::{Browser, Contradiction, Ledger, LedgerError, recover, supervised_per_step};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::outcome::Outcome;
@@ -52,6 +55,8 @@ pub enum ApiError {
     Ledger(#[from] LedgerError),
     #[error(transparent)]
     Contradiction(#[from] Contradiction),
+    #[error(transparent)]
+    Answers(#[from] AnswersError),
 }
 
 impl IntoResponse for ApiError {
@@ -61,7 +66,7 @@ impl IntoResponse for ApiError {
             Self::Bad(_) => StatusCode::BAD_REQUEST,
             Self::Busy | Self::Crowded => StatusCode::SERVICE_UNAVAILABLE,
             Self::ReadOnly => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Ledger(_) | Self::Contradiction(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Ledger(_) | Self::Contradiction(_) | Self::Answers(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         (status, Json(json!({ "error": self.to_string() }))).into_response()
     }
@@ -93,6 +98,8 @@ pub struct Source {
     columns: Mutex<Columns>,
     visits: Mutex<Visits>,
     findings: Mutex<Option<(Progress, Arc<Findings>)>>,
+    /// The rows of the comparison that was listed last, for their images.
+    compared_rows: Mutex<Option<Arc<AcceptedRows>>>,
     readers: Semaphore,
     pub(crate) snapshots: Arc<Snapshots>,
     news: tokio::sync::Mutex<Option<Arc<News>>>,
@@ -136,6 +143,7 @@ impl Source {
             columns: Mutex::default(),
             visits: Mutex::default(),
             findings: Mutex::default(),
+            compared_rows: Mutex::default(),
             readers: Semaphore::new(READERS),
             snapshots: Snapshots::new(),
             news: tokio::sync::Mutex::default(),
@@ -268,6 +276,38 @@ impl Source {
         self.read(|source| Ok(source.load_findings(true)?.conclude())).await
     }
 
+    fn open_answers(&self) -> AnswerReader<'_> {
+        AnswerReader { dir: Path::new(&self.run_dir), ledger: &self.ledger, inputs: &self.inputs }
+    }
+
+    /// The sets of answers that can be compared with the start model's, the most telling first.
+    pub(super) async fn list_answer_sets(
+        self: &Arc<Self>,
+        status: &Value,
+        outcome: &Outcome,
+    ) -> Result<Vec<AnswerSet>, ApiError> {
+        let evaluations = self.evaluations(status);
+        let steps = evaluations.as_object().into_iter().flatten().filter_map(|(step, _)| step.parse().ok());
+        let tested = Vec::from_iter(steps.filter(|_| self.inputs.sample_only.is_none()));
+        let checked = Vec::from_iter(self.inputs.drift.lock_log().list_checks().iter().map(|check| check.step));
+        let main_step = outcome.step;
+        self.read(move |source| Ok(source.open_answers().list(&tested, &checked, main_step)?)).await
+    }
+
+    pub(super) fn load_answers(&self, set: AnswerSet) -> Result<LoadedAnswers<'_>, ApiError> {
+        let answers = self.open_answers().load(set)?;
+        if let Some(rows) = &answers.rows.compared {
+            *self.compared_rows.lock().unwrap_or_else(PoisonError::into_inner) = Some(rows.clone());
+        }
+        Ok(answers)
+    }
+
+    /// An image of the run's data or of a comparison, by its hash. Blocks while it is read.
+    pub(super) fn read_image(&self, hash: &str) -> Option<Arc<[u8]>> {
+        let compared = self.compared_rows.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        compared.and_then(|rows| rows.find_seen_image(hash)?.load().ok()).or_else(|| self.inputs.blob(hash))
+    }
+
     /// The overview for event stream clients, cached briefly so that they share it.
     pub(super) async fn news(self: &Arc<Self>) -> Result<Arc<News>, ApiError> {
         let mut latest = self.news.lock().await;
@@ -289,6 +329,9 @@ impl Source {
         let (steps, digest, health) = self.judged(evaluations.clone()).await?;
         let outcome = self.find_outcome(&status).await?;
         let drift_checks = self.inputs.drift.lock_log().list_checks();
+        let answer_sets = self.list_answer_sets(&status, &outcome).await?;
+        let drift = self.inputs.assess_drift(&Rollbacks::default(), &[]);
+        let drift_caveat = drift.filter(|drift| drift.verdict == DriftVerdict::CannotTell && steps > 0);
         let drift_advice = if health.reasons.iter().any(|reason| reason.rule == "drift") {
             let has_ended = !is_running(&status);
             self.read(move |source| source.advise_on_drift(has_ended)).await?
@@ -313,7 +356,12 @@ impl Source {
             "train_questions": self.inputs.train_len(),
             "test_questions": evaluated.max(u64::from(self.inputs.questions())),
             "outcome": outcome,
+            "suspect_settings": list_suspect_settings(&health, &outcome, &self.inputs.config),
             "verdict": health,
+            "learning_rate": self.inputs.config.optim.learning_rate,
+            "quoted_dir": quorum_core::shell::word(&self.run_dir),
+            "answer_sets": answer_sets,
+            "drift_caveat": drift_caveat.map(|drift| drift.line),
             "note": self.note,
             "halted": halted,
             "evaluations": evaluations,

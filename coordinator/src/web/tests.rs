@@ -45,7 +45,7 @@ async fn page(dir: &Path) -> String {
     let source = Source::at_rest(&path, inputs, "run", dir, Value::Null, Some("gone".into()), Some("lost".into()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async move { axum::serve(listener, local_names(router(source, Vec::new()))).await });
+    tokio::spawn(async move { axum::serve(listener, local_names(router(source.into(), Vec::new()))).await });
     address
 }
 

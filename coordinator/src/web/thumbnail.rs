@@ -7,15 +7,13 @@ use image::codecs::png::PngEncoder;
 use image::{DynamicImage, ImageResult};
 use quorum_data::decode::{Limits, decode};
 
-/// The longer side of a thumbnail, in pixels.
-const LONGEST_SIDE: u32 = 512;
 const JPEG_QUALITY: u8 = 80;
 
 /// The image as the model saw it, which is upright, as a `data:` URL. `None` if it cannot be decoded.
-pub(super) fn make_thumbnail(bytes: &[u8], limits: &Limits) -> Option<String> {
+pub(super) fn make_thumbnail(bytes: &[u8], limits: &Limits, longest_side: u32) -> Option<String> {
     let mut image = DynamicImage::from(decode(bytes, limits).ok()?);
-    if image.width().max(image.height()) > LONGEST_SIDE {
-        image = image.thumbnail(LONGEST_SIDE, LONGEST_SIDE);
+    if image.width().max(image.height()) > longest_side {
+        image = image.thumbnail(longest_side, longest_side);
     }
     encode_smaller(&image).ok()
 }

@@ -28,6 +28,7 @@
 
 pub mod audit;
 pub mod ballot;
+pub mod changes;
 pub mod check;
 mod checked;
 pub mod choices;

@@ -88,20 +88,22 @@ class Function:
         self.takes_any_keyword = any(p.kind is p.VAR_KEYWORD for p in parameters)
         self.parameters = {p.name: p for p in parameters if p.kind not in (p.VAR_KEYWORD, p.VAR_POSITIONAL)}
         self.kwargs = self.select(kwargs)
+        # A function from a notebook has no file of its own, and the file that loads it quotes its source.
+        self.source = read_source(unwrap(self.function)) or getattr(module, "QUOTED_SOURCES", {}).get(self.name, "")
         self.style = self.find_style(module)
         self.logged: dict[str, list[float]] = {}
 
     def find_style(self, module: ModuleType) -> str:
         names = list(self.parameters)
         if not names and self.takes_any_keyword:
-            return "verl" if "solution_str" in read_source(unwrap(self.function)) else "trl"
+            return "verl" if "solution_str" in self.source else "trl"
         if any(name in TRL_NAMES for name in names):
             return "trl"
         if "solution_strs" in names:
             return "verl batch"
         if "solution_str" in names or names[:1] == ["data_source"]:
             return "verl"
-        if self.takes_any_keyword and re.search(r"""[\[(]["']completion(s|_ids)["']""", read_source(unwrap(self.function))):
+        if self.takes_any_keyword and re.search(r"""[\[(]["']completion(s|_ids)["']""", self.source):
             return "trl"
         if not names:
             raise RewardError(f"{self.title} takes no arguments; give it a signature of EasyR1, verl or TRL")
@@ -175,7 +177,7 @@ class Function:
         prompt = request["columns"].get("prompt")
         if prompt is None:
             prompt = request["question"].replace("<image>", "")
-            if reads_messages(self.function):
+            if reads_messages(self.function, self.source):
                 system = [{"role": "system", "content": request["system"]}] if request["system"] else []
                 prompt = [*system, {"role": "user", "content": prompt}]
         completions: list[Any] = group.texts
@@ -269,10 +271,10 @@ def get_loop() -> asyncio.AbstractEventLoop:
     return asyncio.new_event_loop()
 
 
-def reads_messages(function: Any) -> bool:
+def reads_messages(function: Any, own_source: str) -> bool:
     """Whether a function for TRL expects conversations. TRL tells by the column `prompt`, which this data lacks."""
     function = getattr(function, "func", function)
-    source = read_source(inspect.getmodule(function) or function)
+    source = read_source(inspect.getmodule(function) or function) or own_source
     # A judge's reply has ["message"]["content"], which says nothing about the completions.
     return re.search(r"""(?<!message["']\])[\[(]["']content["']""", source) is not None
 

@@ -22,9 +22,10 @@ use quorum_cluster::foreign::printable;
 use quorum_core::Task;
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
-use quorum_core::reward::{RewardSource, bounded};
+use quorum_core::reward::{RewardFunction, RewardSource, bounded};
 use quorum_core::task::TaskKind;
 use quorum_core::types::Finish;
+use quorum_core::vote::VoteRecord;
 use quorum_proto::v1::GroupMsg;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -100,7 +101,10 @@ impl RewardProgram {
         if !ScoredRows::for_training(inputs).complete_request(&mut request, group) {
             return Ok(RewardDetails::default());
         }
-        let reply = self.ask(TaskKind::Train, group, request).await?;
+        let mut reply = self.ask(TaskKind::Train, group, request).await?;
+        if let Some(weight) = RewardFunction::find_majority_weight(config) {
+            reply.add_majority(&group.vote, weight);
+        }
         let penalties = group.completions.iter().map(|response| length_penalty(&config.rollout, response.tokens.len()));
         group.rewards = reply.rewards.iter().zip(penalties).map(|(reward, penalty)| reward - penalty).collect();
         Ok(RewardDetails { parts: reply.parts, lowered: 0 })
@@ -158,6 +162,18 @@ pub fn measure_user_rewards(groups: &[GroupMsg], config: &RunConfig) -> Vec<(Str
 struct GroupRewards {
     rewards: Vec<f32>,
     parts: BTreeMap<String, f64>,
+}
+
+impl GroupRewards {
+    fn add_majority(&mut self, vote: &VoteRecord, weight: f64) {
+        let winners = vote.winner().map_or(&[][..], |winner| &winner.samples);
+        for &sample in winners {
+            if let Some(reward) = self.rewards.get_mut(sample as usize) {
+                *reward += weight as f32;
+            }
+        }
+        self.parts.insert("majority".to_owned(), winners.len() as f64 / self.rewards.len().max(1) as f64);
+    }
 }
 
 /// Parses a program's reply. Only the program that calls Python functions adds parts, or reports an error instead.

@@ -57,6 +57,18 @@ impl fmt::Display for RewardFunction {
 }
 
 impl RewardFunction {
+    /// The weight of an entry `majority[=WEIGHT]`, which adds the vote's reward to those of the functions.
+    pub fn read_majority_weight(spec: &str) -> Option<f64> {
+        let (name, weight) = spec.split_once('=').unwrap_or((spec, "1"));
+        weight.trim().parse().ok().filter(|weight: &f64| name == super::majority::RULE.name && weight.is_finite())
+    }
+
+    /// The weight of the vote's reward beside a configuration's functions, if it has that reward.
+    pub fn find_majority_weight(config: &crate::RunConfig) -> Option<f64> {
+        let weights = config.rollout.reward_functions.iter().filter_map(|spec| Self::read_majority_weight(spec));
+        weights.reduce(|sum, weight| sum + weight).filter(|_| config.rollout.reward == super::RewardSource::Function)
+    }
+
     /// The functions that a validated configuration calls. There are none unless they are its reward.
     pub fn list(config: &crate::RunConfig) -> Vec<Self> {
         if config.rollout.reward != super::RewardSource::Function {

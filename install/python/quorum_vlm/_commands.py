@@ -1,4 +1,4 @@
-"""The commands. Their arguments are the options of `quorum`, which `quorum COMMAND --help` explains."""
+"""The commands that label, answer, compare and export. `quorum COMMAND --help` explains their arguments."""
 
 # Lets `help` show the names of the types instead of their long definitions.
 from __future__ import annotations
@@ -7,7 +7,7 @@ import json
 import os
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Literal
 
@@ -21,12 +21,10 @@ from ._inputs import (
     Row,
     Schema,
     Sources,
-    convert_to_json,
     expand_home,
 )
+from ._options import Settings, format_options, format_settings
 from ._repeat import run_replacing
-
-Settings = Mapping[str, Any]
 
 
 def label(
@@ -144,61 +142,6 @@ def answer(
     return make_frame(data, rows) if as_frame else rows
 
 
-def train(
-    data: Data,
-    *,
-    model: PathLike,
-    out: PathLike,
-    question: str | None = None,
-    choices: Choices | None = None,
-    schema: Schema | None = None,
-    locale: str | None = None,
-    voters: Sources = (),
-    known_labels: Sources = (),
-    recipe: str | None = None,
-    test: Data | None = None,
-    short_answers: bool = False,
-    workers: int | None = None,
-    int8: bool = False,
-    settings: Settings | None = None,
-    flags: Sequence[str] = (),
-    progress: bool = True,
-) -> dict[str, Any]:
-    """Trains `model` without labels, and returns the run's report. Repeating the call resumes the run in `out`.
-
-    Without `recipe`, a short trial chooses the settings, and voters imply "ensemble_replay". `test` is labelled data
-    on which the gain is measured. `short_answers` asks the bare question. `workers` is the number of
-    rollout workers to start, by default one. The other arguments are those of `label`. The report is empty if a flag
-    such as `--answers-only` stops the run before it trains.
-    """
-    run = Path(out).expanduser()
-    store = InputStore.beside(run)
-    schema_file = store.save_schema(schema)
-    options = format_options(
-        data=store.save_data(data, has_fields=schema is not None, run=run),
-        model=expand_home(model),
-        out=run,
-        question=question,
-        choices=store.save_choices(choices),
-        schema=schema_file,
-        locale=locale,
-        voter=store.save_sources(voters, "voters", run=run),
-        known_labels=store.save_sources(known_labels, "known_labels", run=run),
-        recipe=recipe,
-        short_answers=short_answers,
-        workers=workers,
-        test=store.save_data(test, has_fields=schema is not None, run=run),
-        int8=int8,
-        set=format_settings(settings),
-    )
-    summary = _process.run(["train", "--continue", *options, *flags], progress)
-    if progress:
-        print(summary, end="", file=sys.stderr)
-    file = run / "report.json"
-    report: dict[str, Any] = json.loads(file.read_bytes()) if file.exists() else {}
-    return report
-
-
 def compare(
     run: PathLike,
     data: Data | None = None,
@@ -215,6 +158,9 @@ def compare(
 
     With `by_labels`, the data's column `answer` judges. With `csv`, you judge in that spreadsheet and repeat the
     call. Otherwise the call prints the address of a page, and waits until you have judged there.
+
+    If `data` is a second run, the result has both `runs` and the `settings` in which they differ. The second run has
+    their paired difference as `against_first`.
     """
     options = format_options(
         data=InputStore.beside(run).save_data(data, has_fields=by_labels),
@@ -253,22 +199,3 @@ def export(
     if progress:
         print(summary, end="", file=sys.stderr)
     return Path(to).expanduser()
-
-
-def format_options(**options: PathLike | int | list[str] | None) -> list[str]:
-    words = []
-    for name, value in options.items():
-        flag = "--" + name.replace("_", "-")
-        if value is True:
-            words.append(flag)
-        elif isinstance(value, list):
-            words.extend(f"{flag}={item}" for item in value)
-        elif value is not None and value is not False:
-            words.append(f"{flag}={value}")
-    return words
-
-
-def format_settings(settings: Settings | None) -> list[str]:
-    # Strings, numbers, booleans and lists look the same in JSON as in TOML.
-    encoder = json.JSONEncoder(ensure_ascii=False, default=convert_to_json)
-    return [f"{key}={encoder.encode(value)}" for key, value in (settings or {}).items()]

@@ -45,6 +45,9 @@ Schema = PathLike | Mapping[str, Any] | type
 # Ends the name of a new column that a frame has already.
 SUFFIX = "_quorum"
 IMAGE_COLUMNS = ["image", "file_name", "filename", "file", "path", "image_path"]
+# The column of a row's several images, and those by which a row without any asks its question.
+IMAGES = "images"
+QUESTION_COLUMNS = {"prompt", "question", "problem", "messages", "query", "conversations", "instruction"}
 
 
 @dataclass
@@ -163,6 +166,8 @@ class InputStore:
         return rows
 
     def save_cell(self, value: Any) -> Any:
+        if isinstance(value, list) and any(map(is_pil_image, value)):
+            return [self.save_cell(item) for item in value]
         return save_pil_image(value, self.make_folder() / "images") if is_pil_image(value) else to_plain(value)
 
     def save_choices(self, choices: Choices | None) -> PathLike | None:
@@ -368,32 +373,44 @@ def to_plain(value: Any) -> Any:
 
 
 def replace_images(rows: list[Row]) -> dict[str, Path]:
-    """Gives each row an `image` that a table may hold, and returns the links that the table needs beside it.
+    """Gives each row images that a table may hold, and returns the links that the table needs beside it.
 
     A table can only name images in its own folder, or behind a link there.
     """
-    column = next((name for name in IMAGE_COLUMNS if any(name in row for row in rows)), None)
-    if column is None:
-        raise QuorumError(f"the data needs a column `image` with paths or images, and has only {', '.join(rows[0])}")
-    files: dict[int, Path] = {}
-    for index, row in enumerate(rows):
-        image = row.pop(column, None)
-        if isinstance(image, Mapping):
-            # This is how Hugging Face's `datasets` stores an image.
-            image = image.get("bytes") or image.get("path")
-        if isinstance(image, bytes):
-            row["image"] = "data:image/*;base64," + base64.b64encode(image).decode()
-        elif isinstance(image, str | os.PathLike):
-            files[index] = Path(os.path.abspath(os.path.expanduser(image)))
-            if not find_file(files[index]).is_file():
-                raise QuorumError(f"row {index} of the data: there is no file {image}; correct the path or drop the row")
-            row.setdefault("id", os.fspath(image))
-        else:
-            kind = type(image).__name__
-            raise QuorumError(f"row {index} of the data: its image is a {kind}; give a path, bytes or a PIL image")
-    if not files:
+    column = next((name for name in [*IMAGE_COLUMNS, IMAGES] if any(name in row for row in rows)), None)
+    has_questions = not QUESTION_COLUMNS.isdisjoint(rows[0])
+    if column is None and has_questions:
         return {}
-    root = os.path.commonpath([file.parent for file in files.values()])
-    for index, file in files.items():
-        rows[index]["image"] = str(file.relative_to(root))
-    return {str(file.relative_to(root)): file for file in map(find_file, files.values())}
+    if column is None:
+        raise QuorumError(
+            f"the data needs a column `image` with paths or images, or one of questions, and has only {', '.join(rows[0])}"
+        )
+
+    by_row = []
+    for index, row in enumerate(rows):
+        cell = row[column] if column == IMAGES and column in row else row.pop(column, None)
+        listed = cell if isinstance(cell, list | tuple) else [] if cell is None and has_questions else [cell]
+        # This is how Hugging Face's `datasets` stores an image.
+        images = [image.get("bytes") or image.get("path") if isinstance(image, Mapping) else image for image in listed]
+        by_row.append((isinstance(cell, list | tuple), images, [read_image(image, index) for image in images]))
+
+    files = [image for _, _, read in by_row for image in read if isinstance(image, Path)]
+    root = os.path.commonpath([file.parent for file in files]) if files else ""
+    for row, (is_list, images, read) in zip(rows, by_row, strict=True):
+        names = [str(image.relative_to(root)) if isinstance(image, Path) else image for image in read]
+        if not is_list and read and isinstance(read[0], Path):
+            row.setdefault("id", os.fspath(images[0]))
+        row[IMAGES if column == IMAGES else "image"] = names if is_list else next(iter(names), None)
+    return {str(file.relative_to(root)): file for file in map(find_file, files)}
+
+
+def read_image(image: object, row: int) -> Path | str:
+    """The absolute path of an image's file, or a data URL with its bytes."""
+    if isinstance(image, bytes):
+        return "data:image/*;base64," + base64.b64encode(image).decode()
+    if not isinstance(image, str | os.PathLike):
+        raise QuorumError(f"row {row} of the data: its image is a {type(image).__name__}; give a path, bytes or a PIL image")
+    file = Path(os.path.abspath(os.path.expanduser(image)))
+    if not find_file(file).is_file():
+        raise QuorumError(f"row {row} of the data: there is no file {image}; correct the path or drop the row")
+    return file

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from importlib import metadata
 from pathlib import Path
@@ -57,8 +57,13 @@ def find_executable() -> Path:
     raise QuorumError("cannot find the quorum executable; install the wheel again, or set QUORUM_BIN to its folder")
 
 
-def run(arguments: Sequence[str], progress: bool) -> str:
-    """Returns the command's standard output."""
+def run(
+    arguments: Sequence[str], progress: bool, *, poll: Callable[[], None] = lambda: None, verdict: int | None = None
+) -> str:
+    """Returns the command's standard output.
+
+    `poll` is called after each of its messages. If it prints a result, the exit status `verdict` is no failure.
+    """
     # The torch backend starts `python3`, which must be the one that has this package.
     search_path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
     # Standard output goes to a file, so that a long result cannot block the command while its messages are read.
@@ -75,7 +80,7 @@ def run(arguments: Sequence[str], progress: bool) -> str:
         ) as process:
             try:
                 with tie_to_python(process):
-                    messages = follow(process, progress)
+                    messages = follow(process, progress, poll)
                     status = process.wait()
             except BaseException:
                 stop(process)
@@ -85,7 +90,7 @@ def run(arguments: Sequence[str], progress: bool) -> str:
     # If Python ignores SIGCHLD, every child seems to end with 0.
     if signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN and any(line.startswith(ERROR_MARK) for line in messages):
         status = 1
-    if status != 0:
+    if status != 0 and not (status == verdict and printed):
         raise QuorumError(describe_failure(messages, printed, status), status)
     return printed
 
@@ -125,18 +130,18 @@ def close_lifelines() -> None:
 os.register_at_fork(after_in_child=close_lifelines)
 
 
-def follow(process: subprocess.Popen[str], progress: bool) -> list[str]:
+def follow(process: subprocess.Popen[str], progress: bool, poll: Callable[[], None]) -> list[str]:
     """Relays the command's messages until it ends, and returns the last of them."""
     try:
-        return relay_messages(process.stderr or [], progress)
+        return relay_messages(process.stderr or [], progress, poll)
     except KeyboardInterrupt:
         # A training run saves its last step, under its own deadline. Another interrupt ends this wait.
         process.send_signal(signal.SIGINT)
-        relay_messages(process.stderr or [], progress=True)
+        relay_messages(process.stderr or [], progress=True, poll=lambda: None)
         raise
 
 
-def relay_messages(lines: Iterable[str], progress: bool) -> list[str]:
+def relay_messages(lines: Iterable[str], progress: bool, poll: Callable[[], None]) -> list[str]:
     """Copies messages to Python's own stream, which a notebook shows, and returns the last of them."""
     kept: deque[str] = deque(maxlen=KEPT_LINES)
     for line in lines:
@@ -144,6 +149,8 @@ def relay_messages(lines: Iterable[str], progress: bool) -> list[str]:
         is_important = "warning" in line or " WARN " in line or PAGE_MARK in line
         if (progress or is_important) and not line.startswith(ERROR_MARK):
             print(line, end="", file=sys.stderr, flush=True)
+        poll()
+    poll()
     return list(kept)
 
 

@@ -81,6 +81,7 @@ fn belongings(home: &Path, page: &str) {
         ("test.jsonl", rows("held-out", 6)),
         ("test-questions.jsonl", rows("held-out", 6)),
         ("questions.jsonl", rows("photos", 4)),
+        ("more.jsonl", rows("week2", 4)),
         ("labels.jsonl", labels),
         ("table.toml", table),
         ("score.py", String::from_iter(blocks(page, "python").take(1))),
@@ -106,7 +107,8 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
         correct_a_label(&home.join("labels.csv"));
     }
     let name = line.split("quorum ").nth(1).unwrap().split(' ').next().unwrap();
-    let serves = ["view", "review"].contains(&name) || (name == "compare" && !line.contains("--by-labels"));
+    let needs_judge = name == "compare" && !line.contains("--by-labels") && !line.contains("runs/other");
+    let serves = ["view", "review"].contains(&name) || needs_judge;
     let starts = ["train", "--preset", "plan", "probe", "chaos", "peers", "synthesize"].contains(&name);
     let line = [
         ("https://api.example.com/v1#my-model", &*format!("{endpoint}#wise")),
@@ -114,6 +116,7 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
         ("Qwen/Qwen2.5-32B-Instruct", "wise"),
         ("=KEY ", "=secret "),
         ("--steps 400", "--steps 4"),
+        ("--steps 16 --set eval.questions=400", "--steps 2"),
         ("run.steps=20 --kills 20", "run.steps=3 --kills 1"),
         // Random weights learn nothing, which only a named step exports.
         ("export runs/mine --to", "export runs/mine --step last --to"),

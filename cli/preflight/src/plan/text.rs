@@ -177,7 +177,7 @@ fn batch_text(out: &mut Sheet, b: &Amounts, questions: u64) {
     );
     line(out, "steps", format!("{} = {}", grouped(b.steps), count(b.optimizer_steps, "optimiser step")));
     line(out, "epochs over the data", format!("{:.2}", b.epochs));
-    for (name, rows) in [("labelled beforehand", b.teacher_leases), ("asked as anchors", b.anchor_leases)] {
+    for (name, rows) in [("labelled beforehand", b.teacher_leases), ("checked for drift", b.anchor_leases)] {
         if rows > 0 {
             line(out, name, count(rows, "row"));
         }

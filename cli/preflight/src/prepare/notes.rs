@@ -60,13 +60,11 @@ pub(super) fn collect_notes(
 /// Says which functions give the rewards, and whether they see labels.
 pub(crate) fn describe_reward_functions(config: &RunConfig) -> Option<String> {
     let names = RewardFunction::list(config).into_iter().map(|function| function.name);
+    let names = names.chain(RewardFunction::find_majority_weight(config).map(|_| "the majority vote".to_owned()));
     let names = names.reduce(|all, name| format!("{all}, {name}"))?;
     let truth = match config.rollout.ground_truth {
         GroundTruth::Label => "the ground truth is the row's label, where it has one",
-        GroundTruth::Majority => {
-            "the ground truth is the group's majority, as plain text if the row has no label to copy the form of, so no \
-             label is used"
-        }
+        GroundTruth::Majority => "the ground truth is the group's majority, so no label is used",
         GroundTruth::None => "there is no ground truth, and columns of labels are None",
     };
     Some(format!("rewards come from {names}; {truth} (rollout.ground_truth)"))

@@ -10,7 +10,7 @@ use quorum_core::config::{self, ClusterSection, ReplaySection, RunConfig, source
 use quorum_core::fusion::voter::endpoint;
 use quorum_core::reward::RewardFunction;
 use quorum_hub::{self as hub, bundled};
-use quorum_store::rundir::{CONFIG, RunDir};
+use quorum_store::rundir::{CONFIG, RunDir, follow_start_model};
 use quorum_store::upgrade::{self, LOADER};
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
@@ -82,6 +82,7 @@ pub fn with_resolved_paths(config: RunConfig, request: &RunRequest) -> RunConfig
     config.run.dir = sources::expand_home(&config.run.dir);
     if let Some(dir) = &request.resume {
         config.run.dir = dir.display().to_string();
+        follow_start_model(dir, &mut config.model.path);
     }
     if config.run.dir.is_empty() {
         config.run.dir = find_unused_dir(Path::new("runs"), SystemTime::now(), config.run.seed).display().to_string();

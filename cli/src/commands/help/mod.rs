@@ -5,9 +5,11 @@ mod bare_data;
 mod bare_overrides;
 mod table;
 mod typos;
+mod usual_settings;
 
 pub use bare_data::BareData;
 pub(super) use table::Usage;
+pub(super) use usual_settings::rewrite_as_settings;
 
 use crate::options::RunOptions;
 use clap::{Arg, Args, Command, CommandFactory, Parser};
@@ -89,7 +91,8 @@ impl ByJob for Command {
             long_help += &section;
         }
 
-        self.help_template("{about}\n\n{usage-heading} quorum COMMAND [OPTIONS]{after-help}")
+        usual_settings::add_arguments("", self)
+            .help_template("{about}\n\n{usage-heading} quorum COMMAND [OPTIONS]{after-help}")
             .after_help(short_help + MORE_HELP)
             .after_long_help(long_help + OVERVIEW)
     }
@@ -142,6 +145,7 @@ pub(super) fn organize(parent: &str, mut command: Command) -> Command {
     }
 
     command = bare_data::add_argument(&path, command);
+    command = usual_settings::add_arguments(&path, command);
 
     let hide_if_rare = |arg: Arg| {
         let is_rare = arg.get_long().is_some_and(|name| !is_common(&path, name));

@@ -28,7 +28,11 @@ pub const JOBS: [Job; 7] = [
         example: Some(TRAIN_EXAMPLE),
     },
     Job { heading: "Watch a run", commands: "status view report ledger", example: None },
-    Job { heading: "Measure a model", commands: "eval compare answer ask", example: None },
+    Job {
+        heading: "Measure a model",
+        commands: "eval compare answer ask",
+        example: Some("eval runs/mine --test test.jsonl"),
+    },
     Job { heading: "Set up GPUs and clusters", commands: "doctor certs chaos", example: None },
     Job { heading: "Label images and documents", commands: "label review", example: Some(LABEL_EXAMPLE) },
     Job { heading: "Prepare data and settings", commands: "samples data config import completions", example: None },
@@ -40,7 +44,10 @@ const LABEL_EXAMPLE: &str =
 
 /// The options that `-h` shows, for the commands that have more than a dozen.
 const COMMON: &[(&str, &str)] = &[
-    ("train", "model test question short-answers choices schema voter recipe preset set workers host device int8 out"),
+    (
+        "train",
+        "model test question short-answers choices schema voter recipe preset learning-rate epochs set workers host device int8 out",
+    ),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),
     ("label", "to question choices schema locale voter known-labels set continue device int8 json"),

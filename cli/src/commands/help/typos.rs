@@ -1,16 +1,20 @@
 //! Names the right form of an argument that other tools would take.
 
+use crate::runs::stored::is_run;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use quorum_core::config::{alias, sections};
 use quorum_core::shell;
 use std::path::Path;
 
 /// Other tools' flags, and what Quorum takes for them.
-const OTHER_NAMES: [(&str, &str); 7] = [
+const OTHER_NAMES: [(&str, &str); 10] = [
     ("force overwrite", "--continue with `label` or `train`, or choose another name"),
     ("o output output_dir output_file out_dir", "--out DIR for a training run, and --to FILE for other results"),
     ("input images image_dir dataset data_dir folder", "--data PATH"),
     ("classes class_names candidate_labels", "--choices apple,pear"),
+    ("lr learning_rate", "--learning-rate RATE with `train`"),
+    ("num_train_epochs num_epochs total_epochs", "--epochs N with `train`"),
+    ("max_steps num_steps", "--steps N with `train`"),
     ("prompt", "--question TEXT"),
     ("gpu gpus cuda", "--device cuda:0"),
     ("model_name model_name_or_path model_id model_path", "--model MODEL"),
@@ -27,6 +31,8 @@ pub(super) fn explain_usage_error(mut error: clap::Error) -> clap::Error {
 
     let tip = if typed.starts_with('-') {
         suggest_flag(&typed)
+    } else if is_run(typed.as_ref()) {
+        Some("to compare two runs, use `quorum compare A B` or `quorum view A B`".to_owned())
     } else {
         suggest_repeating(&typed).or_else(|| suggest_folder(typed.as_ref()))
     };

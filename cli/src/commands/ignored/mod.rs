@@ -66,7 +66,7 @@ fn list_given(cli: &Cli) -> Vec<String> {
 }
 
 fn choose_treatment(cli: &Cli, name: &str, given: &[String]) -> Treatment {
-    let command = cli.typed.command.split(' ').next().unwrap_or_default();
+    let command = cli.typed.name_command();
     let is_about = |commands: &str, names: &str| lists(commands, command) && lists(names, name);
     if let Some(conflict) = CONFLICTS.iter().find(|case| is_about(case.commands, case.given) && (case.applies)(cli)) {
         return Treatment::Refused(conflict.reason.to_owned());

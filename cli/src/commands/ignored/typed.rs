@@ -19,8 +19,21 @@ pub struct TypedOptions {
 }
 
 impl TypedOptions {
+    /// The sub-command without any inner one.
+    pub(crate) fn name_command(&self) -> &str {
+        self.command.split(' ').next().unwrap_or_default()
+    }
+
     pub(crate) fn has(&self, option: &str) -> bool {
         self.names.iter().any(|name| name == option)
+    }
+
+    /// Fails if any other option is given. `case` completes the sentence "… does not use OPTION with".
+    pub(crate) fn allow_only(&self, options: &[&str], case: &str) -> anyhow::Result<()> {
+        match self.names.iter().find(|name| !options.contains(&name.as_str())) {
+            Some(name) => anyhow::bail!("`quorum {}` does not use --{name} with {case}; remove it", self.command),
+            None => Ok(()),
+        }
     }
 
     /// Whether this shared option is given to a sub-command that never uses it.

@@ -156,8 +156,8 @@ fn describe_extension(dir: &Path, longer: &RunConfig) -> String {
                 .to_owned()
         }
         schedule => format!(
-            "with optim.schedule = \"{}\" the learning rate of step {} is that of a run of {steps} steps: it rises \
-             there, and the end is not that of a run of {steps} steps from the start",
+            "the \"{}\" schedule is stretched to {steps} steps, so the learning rate rises again at step {}; the \
+             result differs from that of a run that began with this length",
             format!("{schedule:?}").to_lowercase(),
             last + 1
         ),
@@ -181,7 +181,7 @@ mod tests {
             describe("constant")
         );
         assert!(
-            describe("cosine").contains("\"cosine\" the learning rate of step 5 is that of a run of 9 steps"),
+            describe("cosine").contains("stretched to 9 steps, so the learning rate rises again at step 5"),
             "{}",
             describe("cosine")
         );

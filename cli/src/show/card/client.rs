@@ -17,7 +17,7 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
     } else {
         "vLLM"
     };
-    let example = fenced("python", &render_example(config, is_gguf));
+    let example = fenced("python", &render_example(config, facts));
     if !config.data.schema.is_empty() {
         *out += &format!(
             "## Fields\n\nThe model replies to the prompt in `{PROMPT}` with one JSON object, which `{SCHEMA}` \
@@ -29,7 +29,7 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
     }
 }
 
-fn render_example(config: &RunConfig, is_gguf: bool) -> String {
+fn render_example(config: &RunConfig, facts: &Facts) -> String {
     let mut prompt = quote(&render_question(config));
     let mut response_format = String::new();
     let mut result = "reply.choices[0].message.content".to_owned();
@@ -43,9 +43,9 @@ fn render_example(config: &RunConfig, is_gguf: bool) -> String {
         result = format!("json.loads({result})");
     }
 
-    let port = if is_gguf { 8080 } else { 8000 };
-    let reader = render_reader(&config.data);
-    let pages = render_call(&config.data, r#""IMAGE.jpg""#);
+    let port = if facts.served.is_some() { 8080 } else { 8000 };
+    let reader = render_reader(&config.data, facts.has_documents);
+    let pages = render_call(&config.data, facts.has_documents, r#""IMAGE.jpg""#);
     let tokens = config.eval_tokens();
     format!(
         r#"import base64, io, json

@@ -1,5 +1,6 @@
 //! What a model card says about a run.
 
+use crate::models::lineage::Lineage;
 use quorum_core::health::rollback::Rollback;
 use quorum_votes::evaluate::{EvalMetrics, Gains};
 use quorum_votes::forgetting::Forgetting;
@@ -80,6 +81,12 @@ pub struct Facts {
     /// The beginning of an assistant's turn that the model continued.
     pub row_prefill: RowText,
     pub quorum_version: String,
+    /// All runs that have trained these weights.
+    pub lineage: Lineage,
+    /// The keys of the start model's card that name its licence, with their values.
+    pub licence: Vec<(&'static str, String)>,
+    /// Whether the run may have read PDFs or TIFFs.
+    pub has_documents: bool,
 }
 
 impl Facts {

@@ -1,7 +1,7 @@
 //! The card's account of how the model was trained.
 
 use quorum_core::config::{GroundTruth, ObjectiveKind, RunConfig};
-use quorum_core::reward::RewardSource;
+use quorum_core::reward::{RewardFunction, RewardSource};
 
 /// Describes the training method in one paragraph.
 /// `pool_steps` says which of the pool's steps applied, if that is known.
@@ -74,7 +74,8 @@ fn describe_reward(config: &RunConfig) -> String {
         GroundTruth::Majority => ", whose ground truth was the group's own majority answer **in place of any label**",
         GroundTruth::None => ", which were given the rows' columns and no other ground truth",
     };
-    format!("{}{truth}", rule.description)
+    let vote = RewardFunction::find_majority_weight(config).map_or("", |_| ", and by agreement with the majority");
+    format!("{}{truth}{vote}", rule.description)
 }
 
 /// Describes training on scored or pooled pseudo-labels.

@@ -7,8 +7,11 @@ use quorum_pages::{LONGEST, NARROWEST, USUAL_DPI, WIDEST};
 pub(super) const IGNORED_ORIENTATION: &str = "llama.cpp and Ollama ignore a photograph's EXIF orientation, and take no \
     PDFs. Turn images upright first, as the example below does, or with `mogrify -auto-orient`.";
 
-/// Defines `read_pages(file)`, which gives the images of one request.
-pub(super) fn render_reader(data: &DataSection) -> String {
+/// Defines `read_pages(file)`, which gives the images of one request. Without documents, it only imports.
+pub(super) fn render_reader(data: &DataSection, has_documents: bool) -> String {
+    if !has_documents {
+        return "from PIL import Image, ImageOps\n".to_owned();
+    }
     let selection = render_selection(data);
     format!(
         r#"import numpy
@@ -72,7 +75,13 @@ fn render_selection(data: &DataSection) -> String {
 }
 
 /// Assigns `pages` from the file that the expression `file` names.
-pub(super) fn render_call(data: &DataSection, file: &str) -> String {
+pub(super) fn render_call(data: &DataSection, has_documents: bool, file: &str) -> String {
+    if !has_documents {
+        return format!(
+            "upright = ImageOps.exif_transpose(Image.open({file})).convert(\"RGBA\")\npages = \
+             [Image.alpha_composite(Image.new(\"RGBA\", upright.size, \"white\"), upright).convert(\"RGB\")]\n"
+        );
+    }
     let one_page =
         if data.split_pages { "[:1]  # The model learned single pages, so ask about each in turn." } else { "" };
     format!("pages = read_pages({file}){one_page}\n")

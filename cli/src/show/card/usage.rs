@@ -102,8 +102,7 @@ const VISION_SNIPPETS: ExampleSnippets = ExampleSnippets {
     processor: "AutoProcessor",
     variables: "path, image",
     image: r#""IMAGE.png", "#,
-    user_content: r#"[{"type": "image", "image": page} for page in pages]
-             + [{"type": "text", "text": question}]"#,
+    user_content: r#"[*({"type": "image", "image": page} for page in pages), {"type": "text", "text": question}]"#,
 };
 
 const TEXT_SNIPPETS: ExampleSnippets = ExampleSnippets {
@@ -128,8 +127,8 @@ fn render_example(config: &RunConfig, facts: &Facts) -> String {
     let weights = if facts.adapter { r#""BASE_MODEL""# } else { "path" };
     let load_adapter = if facts.adapter { LOAD_ADAPTER } else { "" };
 
-    let reader = if facts.images { render_reader(&config.data) } else { String::new() };
-    let pages = if facts.images { render_call(&config.data, "image") } else { String::new() };
+    let reader = if facts.images { render_reader(&config.data, facts.has_documents) } else { String::new() };
+    let pages = if facts.images { render_call(&config.data, facts.has_documents, "image") } else { String::new() };
     let tokens = config.eval_tokens();
     format!(
         r#"{peft}from transformers import {model}, {processor}
@@ -138,11 +137,8 @@ fn render_example(config: &RunConfig, facts: &Facts) -> String {
 processor = {processor}.from_pretrained(path)
 model = {model}.from_pretrained({weights}, dtype="auto", device_map="auto")
 {load_adapter}{pages}messages = [{{"role": "user", "content": {user_content}}}]
-inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True,
-                                       return_dict=True, return_tensors="pt").to(model.device)
-out = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)
-ends = model.generation_config.eos_token_id
-tokens = [token for token in out[0, inputs["input_ids"].shape[1]:].tolist() if token not in ends]
-print(processor.decode(tokens, skip_special_tokens=False))"#
+inputs = processor.apply_chat_template(messages, add_generation_prompt=True, tokenize=True, return_dict=True, return_tensors="pt").to(model.device)
+tokens = model.generate(**inputs, max_new_tokens={tokens}, do_sample=False)[0, inputs["input_ids"].shape[1]:].tolist()
+print(processor.decode([token for token in tokens if token not in model.generation_config.eos_token_id]))"#
     )
 }

@@ -1,6 +1,8 @@
 //! What is known about the models of a run: the outcome of each step, and which checkpoint is the one to use.
 //! The terminal, the dashboard, both reports and the model card all take their outcome from here.
 
+pub mod answers;
+
 use crate::ledger::{History, Recovery, TRAINED_TEST_ROWS};
 use crate::rundir::compared::Comparisons;
 use crate::rundir::forgetting::find_forgetting;

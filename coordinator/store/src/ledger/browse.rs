@@ -1,8 +1,9 @@
 //! A small pool of read-only connections for the dashboard and reports. They never block the writer.
 
-use super::read::{STEP, StepRow, step_row, uint};
+use super::read::{EVAL, EvalRow, STEP, StepRow, eval_row, step_row, uint};
 use super::seal::{BODY, GROUP, GROUPS, check_group, int};
 use super::{LedgerError, open, schema};
+use quorum_core::TaskKind;
 use rusqlite::{Connection, Row, params};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -86,6 +87,15 @@ impl Browser {
         self.rows(sql, params![int(version), int(limit as u64)], |r| {
             Ok((r.get::<_, i64>(0)?.unsigned_abs(), r.get(1)?))
         })
+    }
+
+    /// The results of one kind of task for a version, in the order of its questions.
+    ///
+    /// # Errors
+    /// As for `steps`.
+    pub fn results(&self, version: u64, kind: TaskKind) -> Result<Vec<EvalRow>, LedgerError> {
+        let sql = format!("SELECT {EVAL} FROM evals WHERE version = ?1 AND purpose = ?2 ORDER BY slot");
+        self.rows(&sql, params![int(version), kind.name()], eval_row)
     }
 
     /// One group with its tokens.

@@ -6,7 +6,7 @@ use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
 
 /// Columns of `eval_row`.
-const EVAL: &str = "version, purpose, slot, row, outcome, hash";
+pub(super) const EVAL: &str = "version, purpose, slot, row, outcome, hash";
 
 /// Each group's prompt index, with its encoding (`None` if its tokens were pruned) or its damage.
 pub type EncodedGroups = Vec<(u32, Result<Option<Vec<u8>>, Damaged>)>;
@@ -160,7 +160,7 @@ fn meta_row(r: &Row<'_>) -> rusqlite::Result<(String, String)> {
     Ok((r.get(0)?, r.get(1)?))
 }
 
-fn eval_row(r: &Row<'_>) -> rusqlite::Result<EvalRow> {
+pub(super) fn eval_row(r: &Row<'_>) -> rusqlite::Result<EvalRow> {
     EVALS.check(r)?;
     Ok(EvalRow { version: uint(r, 0)?, purpose: r.get(1)?, slot: r.get(2)?, row: uint(r, 3)?, outcome: r.get(4)? })
 }

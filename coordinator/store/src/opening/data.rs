@@ -34,7 +34,7 @@ pub fn open_to_look(section: &DataSection) -> Result<Dataset, DataError> {
 }
 
 /// Responses are not shown, and the browser decodes the images.
-pub(super) fn list_viewing_options(section: &DataSection) -> OpenOptions {
+pub(crate) fn list_viewing_options(section: &DataSection) -> OpenOptions {
     let questions = DataSection { response_column: "none".to_owned(), ..section.clone() };
     OpenOptions { check: ImageCheck::Header, ..OpenOptions::from(&questions).lazy() }
 }

@@ -17,12 +17,25 @@ pub const LEDGER: &str = "ledger.db";
 pub const ROWS: &str = "rows.zip";
 /// The whole configuration of the run.
 pub const CONFIG: &str = "config.resolved.toml";
+/// The folder with the start model of a run that goes on from another run, or from an adapter.
+pub const START_MODEL: &str = "start-model";
 /// The final report, written when the run finishes.
 pub const REPORT: &str = "report.json";
 /// Held by the coordinator that drives the run.
 pub const LOCK: &str = "lock";
 /// Names the coordinator that drives the run.
 pub(crate) const OWNER: &str = "owner.json";
+
+/// Points a stored `model.path` at the run's own start model, which has moved or been copied with the run.
+pub fn follow_start_model(dir: &Path, model_path: &mut String) {
+    let own = dir.join(START_MODEL);
+    if Path::new(model_path).ends_with(START_MODEL)
+        && own.is_dir()
+        && let Ok(own) = std::path::absolute(own)
+    {
+        *model_path = own.display().to_string();
+    }
+}
 
 /// Replaces a file of a run directory atomically and durably.
 pub fn replace(dir: &Path, name: &str, content: &str) -> Result<(), RunDirError> {

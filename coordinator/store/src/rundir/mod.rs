@@ -8,6 +8,7 @@
 //! - `voters/`, `replay/`: The runs in which local voters answer, and the start model for replay, until their answers
 //!   are in the ledger.
 //! - `trial.work/`: The request of a run whose settings are still being chosen, and the runs of its trial.
+//! - `inherited.toml`: The settings that a run took over from the run that it goes on from.
 //! - `prompt.json`: The start model's accuracy without and with the chosen prompt. The mirror does not copy it.
 //! - `weights/`: Recent versions for the workers. The torch backend writes each as safetensors shards in
 //!   `train.precision`.
@@ -29,6 +30,7 @@
 
 pub mod checkpoints;
 pub mod compared;
+pub mod compared_answers;
 mod error;
 mod files;
 pub mod forgetting;
@@ -41,7 +43,9 @@ mod weights;
 
 pub use error::RunDirError;
 pub(crate) use files::replace_with;
-pub use files::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, ROWS, is_untouched, replace};
+pub use files::{
+    CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, ROWS, START_MODEL, follow_start_model, is_untouched, replace,
+};
 pub use retention::Keep;
 
 use crate::ledger::moments::reached;

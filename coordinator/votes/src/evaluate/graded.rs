@@ -114,7 +114,7 @@ impl Graded {
     }
 
     /// Fraction of correct samples; with a schema, its mean over the fields.
-    pub(super) fn share(&self) -> f64 {
+    pub(crate) fn share(&self) -> f64 {
         self.mean_over_fields(|graded| match &graded.f1 {
             Some(f1) => average(&f1.samples),
             None => ratio(graded.count_right(), graded.correct.len()),
@@ -122,7 +122,7 @@ impl Graded {
     }
 
     /// The mean of the functions' scores, if they gave any.
-    pub(super) fn average_reward(&self) -> Option<f64> {
+    pub(crate) fn average_reward(&self) -> Option<f64> {
         Some(average(&Vec::from_iter(self.rewards.as_ref()?.samples.iter().copied().map(f64::from))))
     }
 

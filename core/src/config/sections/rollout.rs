@@ -53,7 +53,8 @@ pub struct RolloutSection {
     /// What a response gets with `rollout.reward = "ground_truth"`.
     pub label_reward: crate::reward::LabelReward,
     /// Python functions for `rollout.reward = "function"` (`--reward`), each as `FILE.py:FUNCTION` or
-    /// `FILE.py:FUNCTION=WEIGHT`. The reward is their weighted sum. On resume the files may move.
+    /// `FILE.py:FUNCTION=WEIGHT`. The reward is their weighted sum, and `majority` or `majority=WEIGHT` adds the
+    /// vote's reward to it. On resume the files may move.
     pub reward_functions: Vec<String>,
     /// Keyword arguments for those functions, as a JSON object.
     pub reward_kwargs: String,

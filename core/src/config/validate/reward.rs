@@ -25,13 +25,17 @@ pub(super) fn check_functions(config: &RunConfig, need: &mut Need) {
     if rollout.reward != RewardSource::Function {
         return;
     }
-    need(
-        !rollout.reward_functions.is_empty(),
-        "rollout.reward = \"function\" needs a function: --reward FILE.py:FUNCTION",
-    );
-    for spec in &rollout.reward_functions {
+    let is_function = |spec: &&String| RewardFunction::read_majority_weight(spec).is_none();
+    let functions = Vec::from_iter(rollout.reward_functions.iter().filter(is_function));
+    need(!functions.is_empty(), "rollout.reward = \"function\" needs a function: --reward FILE.py:FUNCTION");
+    for spec in functions {
         if let Err(why) = spec.parse::<RewardFunction>() {
-            need(false, &format!("rollout.reward_functions (--reward): {why}"));
+            need(
+                false,
+                &format!(
+                    "rollout.reward_functions (--reward): {why}; of the built-in rewards, only `majority` combines"
+                ),
+            );
         }
     }
 

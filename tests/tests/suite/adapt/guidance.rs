@@ -51,9 +51,8 @@ fn data_needs_no_flag() {
 fn a_typo_gets_the_right_form() {
     let project = Project::new();
     for (line, expected) in [
-        ("train --epochs 3", "--set run.epochs="),
-        ("train --learning-rate=1e-4", "--set optim.learning_rate="),
-        ("train --lr 1e-4", "--set optim.learning_rate="),
+        ("train --group-size=3", "--set rollout.group_size="),
+        ("train --lr 1e-4", "--learning-rate RATE"),
         ("train --lora-rank 8", "--set train.lora.rank="),
         ("train --output-dir x", "--out DIR"),
         ("train --voters x", "'--voter'"),

@@ -4,6 +4,7 @@ mod choices;
 mod exports;
 mod inputs;
 mod outcomes;
+mod second_run;
 mod stopping;
 
 use quorum_tests::{coordinator, report, small};

@@ -117,9 +117,36 @@ pub(super) fn make_input_row(record: &Record, root: &Path) -> Row {
     Row { row: record.row, id: record.id.clone(), image, question, ..Row::default() }
 }
 
+/// A line of a run's `eval-before.jsonl`.
+#[derive(Deserialize)]
+struct TestedRow {
+    row: u64,
+    /// Whether it is right. No line of `quorum answer` has this key.
+    #[serde(rename = "greedy")]
+    _is_right: bool,
+    greedy_answer: Option<String>,
+    question: Option<String>,
+    response: Option<String>,
+}
+
+/// Reads a file of `quorum answer`, or the results of a test. Those name no images, so they get the records'.
+fn read_given(file: &Path, records: &[Record], root: &Path) -> anyhow::Result<Vec<Row>> {
+    let Ok(tested) = read_lines::<TestedRow>(file, FORMAT) else { return Ok(read_lines(file, FORMAT)?) };
+    let by_row = HashMap::<u64, &Record>::from_iter(records.iter().map(|record| (record.row, record)));
+    let to_row = |tested: TestedRow| {
+        let record = by_row.get(&tested.row)?;
+        // A long question is stored without its beginning.
+        let is_asked = |question: &String| record.question.ends_with(question.trim_start_matches('…'));
+        let response = tested.response.or_else(|| tested.greedy_answer.clone()).unwrap_or_default();
+        let row = Row { response: Some(response), answer: tested.greedy_answer, ..make_input_row(record, root) };
+        tested.question.as_ref().is_none_or(is_asked).then_some(row)
+    };
+    Ok(tested.into_iter().filter_map(to_row).collect())
+}
+
 /// Loads the user's file and checks that it answers these records. Which model answered cannot be checked.
 pub(super) fn load_given(file: &Path, records: &[Record], root: &Path, rule: &VoteRule) -> anyhow::Result<Vec<Row>> {
-    let rows: Vec<Row> = read_lines(file, FORMAT)?;
+    let rows = read_given(file, records, root)?;
     let by_row: HashMap<u64, &Row> = rows.iter().map(|row| (row.row, row)).collect();
     let file = file.display();
     for ours in records.iter().map(|record| make_input_row(record, root)) {

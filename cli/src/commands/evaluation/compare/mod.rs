@@ -14,6 +14,7 @@ mod overlap;
 mod page;
 mod pairs;
 mod result;
+pub(crate) mod runs;
 mod sample;
 mod sheet;
 mod sides;

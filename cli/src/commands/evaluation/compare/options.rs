@@ -6,7 +6,8 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Default, Args)]
 #[command(group(ArgGroup::new("judge").args(["http", "csv", "judge_url", "by_labels"])))]
 pub struct CompareOptions {
-    /// Run directory. --data names the held-out questions. Default: the run's test data.
+    /// Run directory. --data names the held-out questions. Default: the run's test data. With a second run in
+    /// place of DATA, the two runs are compared by their stored answers.
     #[arg(value_name = "RUN_DIR")]
     pub run_dir: PathBuf,
     /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
@@ -18,7 +19,7 @@ pub struct CompareOptions {
     /// Rollout workers to start on this machine. Default: 1.
     #[arg(long, value_name = "N")]
     pub workers: Option<u32>,
-    /// Take the start model's answers from this file of `quorum answer` or of another comparison.
+    /// Take the start model's answers from this file of `quorum answer`, of another comparison, or of a run's test.
     #[arg(long, value_name = "FILE.jsonl")]
     pub start_answers: Option<PathBuf>,
     /// Differing rows to judge. Default: as last time, or 60; with --by-labels, all.

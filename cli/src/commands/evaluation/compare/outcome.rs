@@ -29,12 +29,13 @@ pub(super) fn describe_finished(judged: &JudgedRows, look: u32) -> Outcome {
     let mut more = tally.more(look);
     let mut advice = tally.advice(look);
     if comparison.valid.is_some() {
-        let images = judged.count_images();
-        questions = format!("{} of {}", count(tally.rows, "value"), count(images, "held-out row"));
-        if tally.differing > 0 && tally.judged == tally.differing {
-            more = describe_shortfall(judged.estimate_gain(look + 1), images);
-            advice = format!("about {more} would narrow this down");
-        }
+        questions = format!("{} of {}", count(tally.rows, "value"), count(judged.count_images(), "held-out row"));
+    }
+    // With every row judged, only more rows help.
+    let is_exhausted = tally.differing > 0 && tally.judged == tally.differing;
+    if is_exhausted && (comparison.valid.is_some() || *judged.judge == JudgeKind::Labels) {
+        more = describe_shortfall(judged.estimate_gain(look + 1), judged.count_images());
+        advice = format!("about {more} would narrow this down");
     }
     let headline = match &comparison.checkpoint {
         Some(weights) => {

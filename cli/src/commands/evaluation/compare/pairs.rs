@@ -11,6 +11,7 @@ use quorum_data::schema::SchemaField;
 use quorum_data::{Record, without_images};
 use quorum_store::rundir::compared::Weights;
 use quorum_store::upgrade::identify_pair_by_position;
+use quorum_votes::changes::RowAnswer;
 use quorum_votes::comparison::{Judgement, differ};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::lists::measure_f1;
@@ -132,6 +133,8 @@ pub(super) struct Comparison {
     pub pairs: Vec<Pair>,
     /// The names of the schema's fields.
     pub fields: Vec<String>,
+    /// The start model's and the candidate's answers to all `rows`.
+    pub answers: [Vec<RowAnswer>; 2],
     pub valid: Option<ValidObjects>,
     pub field_caveats: Vec<String>,
 }
@@ -181,6 +184,15 @@ impl Comparison {
             Some(question) => start.map(|answer| question.key(answer)) != candidate.map(|answer| question.key(answer)),
             None => differ(grader, start, candidate),
         };
+        for (side, listed) in self.answers.iter_mut().enumerate() {
+            listed.push(RowAnswer {
+                row: record.input_row().0,
+                field: record.field.as_ref().map(|question| question.name()),
+                answer: answers[side].clone(),
+                score: labelled.map(|scores| scores[side]),
+                ..RowAnswer::default()
+            });
+        }
         let field = record.field.as_ref().map(|question| question.field.clone());
         self.rows.push(ComparedRow { row: record.row, image: record.input_row().0, field, differs, scores: labelled });
         if differs {

@@ -32,6 +32,7 @@ use quorum_preflight::prepare::unusual::describe_data;
 use quorum_preflight::prepare::{check_skipped, unlabelled_data};
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::COMPARE;
+use quorum_store::rundir::compared_answers::ComparedAnswers;
 use quorum_store::upgrade;
 use quorum_votes::inputs::{Model, RunInputs};
 use serde_json::json;
@@ -227,12 +228,18 @@ impl Sides {
         };
         start = self.check_format(&mut comparison, start, &candidate)?;
         let inputs = RunInputs::new(eval_config, String::new(), self.data, None, Model::default());
-        if let Some(cells) = &self.cells
-            && let Some(schema) = cells.schema()
-        {
-            return comparison.pair_cells(&inputs, schema, cells, &start, &candidate, &self.trained_on);
+        let mut comparison = match self.cells.as_ref().and_then(|cells| Some((cells, cells.schema()?))) {
+            Some((cells, schema)) => {
+                comparison.pair_cells(&inputs, schema, cells, &start, &candidate, &self.trained_on)?
+            }
+            None => comparison.pair_rows(&inputs, self.records, &start, &candidate, &self.trained_on)?,
+        };
+        let [start, trained] = std::mem::take(&mut comparison.answers);
+        if let Some(weights) = &comparison.checkpoint {
+            let answers = ComparedAnswers { data: comparison.data.clone(), rows_digest: questions, start, trained };
+            answers.save(&self.run_dir, weights, inputs.train())?;
         }
-        comparison.pair_rows(&inputs, self.records, &start, &candidate, &self.trained_on)
+        Ok(comparison)
     }
 
     /// With a schema, counts the valid objects. If a gain would lie in those, the `start` model is asked field by

@@ -3,6 +3,7 @@
 
 mod changes;
 mod conflicts;
+mod find;
 mod form;
 mod grid;
 mod page;

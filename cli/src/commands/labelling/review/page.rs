@@ -87,6 +87,10 @@ enum ReviewAction {
     Answers {
         item: String,
     },
+    /// Asks for the rows whose names hold a text.
+    Find {
+        text: String,
+    },
     /// Asks for a page of the rows that have one answer.
     Grid {
         group: Option<AnswerGroupKey>,
@@ -156,6 +160,7 @@ impl ReviewState {
             ReviewAction::Row { item } => return Ok(self.describe_row(self.require_record(&item)?)),
             ReviewAction::Answers { item } => return Ok(json!(self.list_completions(self.require_record(&item)?))),
             ReviewAction::Grid { group, page } => return Ok(self.describe_grid(group, page)),
+            ReviewAction::Find { text } => return Ok(self.find_by_name(&text)),
             ReviewAction::Document { item } => return Ok(self.describe_document(self.require_record(&item)?)),
             ReviewAction::Page { item, index } => return Ok(Self::describe_page(self.require_record(&item)?, index)),
             ReviewAction::Locate { item, column, text } => {
@@ -193,6 +198,7 @@ impl ReviewState {
             "checked": self.describe_checked(),
             "last": self.describe_last(),
             "changed": self.describe_latest_changes(),
+            "skipped": self.list_skipped(),
             "spot_checks": self.describe_spot_checks(),
             "advice": self.advise(estimate, if as_form { "document" } else { self.noun() }),
             "random": self.random_share,

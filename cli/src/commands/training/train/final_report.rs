@@ -9,7 +9,8 @@ use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_coordinator::run::Handle;
 use quorum_preflight::prepare::general::checks_at_end;
-use quorum_store::ledger::{Ledger, supervised_per_step};
+use quorum_store::findings::answers::AnswerReader;
+use quorum_store::ledger::{Browser, Ledger, supervised_per_step};
 use quorum_store::record::skipped;
 use quorum_store::rundir::{REPORT, RunDir};
 use quorum_votes::inputs::RunInputs;
@@ -97,11 +98,19 @@ fn write_report(inputs: &RunInputs, dir: &RunDir) -> anyhow::Result<Report> {
     let per_step = supervised_per_step(&inputs.config);
     let questions = if inputs.config.eval.enabled { inputs.questions() } else { 0 };
     let skipped = skipped::report(inputs, &history.quarantine);
-    let report = report(&history, &dir.path().display().to_string(), questions, per_step, skipped)?;
+    let mut report = report(&history, &dir.path().display().to_string(), questions, per_step, skipped)?;
 
     let recovery = quorum_store::ledger::recover(&history, per_step)?;
     for (version, evaluation) in &recovery.evaluations {
         dir.write_evaluation(*version, report.steps, evaluation)?;
+    }
+
+    let tested = recovery.evaluations.iter().filter(|(_, evaluation)| evaluation.metrics(questions).is_some());
+    let tested = Vec::from_iter(tested.map(|(step, _)| *step));
+    let checked = Vec::from_iter(report.drift.iter().flat_map(|drift| &drift.checks).map(|check| check.step));
+    let reader = AnswerReader { dir: dir.path(), ledger: &Browser::new(&dir.ledger()), inputs };
+    if let Some(&set) = reader.list(&tested, &checked, report.outcome.step)?.first().filter(|set| set.step > 0) {
+        report.changes = reader.summarize(set).inspect_err(|error| tracing::warn!("{error}")).ok();
     }
     dir.write(REPORT, &format!("{:#}\n", serde_json::to_value(&report)?))?;
     Ok(report)

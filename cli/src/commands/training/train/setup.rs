@@ -4,6 +4,7 @@ use crate::general::forgetting;
 use crate::labelling::run_dir::refuse_labelling;
 use crate::options::RunOptions;
 use crate::runs::lifecycle::find_run_to_continue;
+use crate::runs::stored::list_runs_in;
 use crate::show::stages::{self, Stage};
 use crate::voters;
 use crate::voters::voting::Voters;
@@ -17,7 +18,7 @@ use quorum_core::text::count;
 use quorum_preflight::prepare::general::checks_at_end;
 use quorum_preflight::prepare::{Prepared, RunRequest, label_limit, prepare};
 use quorum_store::mirror::{self, Bucket};
-use quorum_store::rundir::{CONFIG, LEDGER};
+use quorum_store::rundir::CONFIG;
 use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::Path;
@@ -49,11 +50,7 @@ pub(super) async fn build_request(options: &RunOptions) -> anyhow::Result<RunReq
 
 /// If `dir` is no run but has runs in it, fails with the commands for the newest of them.
 fn refuse_folder_of_runs(dir: &Path) -> anyhow::Result<()> {
-    if dir.join(LEDGER).exists() || dir.join(CONFIG).exists() {
-        return Ok(());
-    }
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut runs: Vec<_> = entries.map(|entry| entry.path()).filter(|run| run.join(LEDGER).is_file()).collect();
+    let mut runs = list_runs_in(dir);
     if runs.is_empty() {
         return Ok(());
     }

@@ -11,6 +11,13 @@ use crate::weights::save_safetensors;
 use serde_json::{Value, json};
 use std::path::Path;
 
+mod saved;
+
+pub use saved::SavedAdapter;
+
+const CONFIG: &str = "adapter_config.json";
+const WEIGHTS: &str = "adapter_model.safetensors";
+
 /// The whole model's weights after training: trained tensors replace the originals, and adapters are added (W + scale ·
 /// B·A).
 ///
@@ -50,7 +57,7 @@ fn merged_layers(model: &Checkpoint, parts: &Partition, trainable: &[f32]) -> Re
     for entry in model.layout.entries() {
         let values = &mut params[entry.range.clone()];
         if let (Some(lora), Some((a, b))) = (&parts.lora, parts.adapter(&entry.name)) {
-            add(values, lora, &trainable[a.range.clone()], &trainable[b.range.clone()]);
+            add(values, lora.rank, lora.scale(), &trainable[a.range.clone()], &trainable[b.range.clone()]);
         } else if let Some(learned) = parts.trainable.get(&entry.name) {
             values.copy_from_slice(&trainable[learned.range.clone()]);
         }
@@ -78,15 +85,15 @@ fn trained_projection<'a>(
 }
 
 /// W += scale · B·A, each sum in f64.
-fn add(w: &mut [f32], lora: &Lora, a: &[f32], b: &[f32]) {
-    let n = a.len() / lora.rank;
+fn add(w: &mut [f32], rank: usize, scale: f32, a: &[f32], b: &[f32]) {
+    let n = a.len() / rank;
     let mut sum = vec![0f64; n];
-    for (w, b) in w.chunks_exact_mut(n).zip(b.chunks_exact(lora.rank)) {
+    for (w, b) in w.chunks_exact_mut(n).zip(b.chunks_exact(rank)) {
         sum.fill(0.0);
         for (a, &b) in a.chunks_exact(n).zip(b) {
             sum.iter_mut().zip(a).for_each(|(s, &a)| *s += f64::from(b) * f64::from(a));
         }
-        w.iter_mut().zip(&sum).for_each(|(w, s)| *w = (f64::from(*w) + f64::from(lora.scale()) * s) as f32);
+        w.iter_mut().zip(&sum).for_each(|(w, s)| *w = (f64::from(*w) + f64::from(scale) * s) as f32);
     }
 }
 
@@ -109,19 +116,18 @@ pub fn save_adapter(
     let mut tensors = Vec::from_iter(layout.entries().iter().map(|e| (e.name.clone(), e.shape.clone())));
     let mut values = trainable[..layout.total()].to_vec();
     // The whole module, because PEFT's LoRA layers can change neither a bias nor Gemma 3's bare matrix.
-    let in_python = |name: &str| format!("model.{}", name.trim_start_matches("model."));
     for (entry, trained) in trained_projection(model, parts, trainable)? {
-        config["modules_to_save"] = json!([in_python(Projection::find(&model.config, &model.layout)?.module())]);
-        tensors.push((format!("base_model.model.{}", in_python(&entry.name)), entry.shape.clone()));
+        config["modules_to_save"] = json!([name_in_python(Projection::find(&model.config, &model.layout)?.module())]);
+        tensors.push((format!("base_model.model.{}", name_in_python(&entry.name)), entry.shape.clone()));
         values.extend(trained);
     }
     write_directory(dir, |temporary| {
         let config = format!("{config:#}\n");
-        write_file(&temporary.join("adapter_config.json"), |out| Ok(out.write_all(config.as_bytes())?))?;
+        write_file(&temporary.join(CONFIG), |out| Ok(out.write_all(config.as_bytes())?))?;
         for (name, text) in extra {
             write_file(&temporary.join(name), |out| Ok(out.write_all(text.as_bytes())?))?;
         }
-        save_safetensors(&temporary.join("adapter_model.safetensors"), &Layout::new(tensors), &values)
+        save_safetensors(&temporary.join(WEIGHTS), &Layout::new(tensors), &values)
     })
 }
 
@@ -140,6 +146,11 @@ pub fn peft_format(model: &Checkpoint, parts: &Partition, base: &str) -> Result<
     let names = of_decoder.map(|e| (format!("base_model.model.{}", module(model, &e.name)), e));
     let layout = Layout::new(names.map(|(name, e)| (name, e.shape.clone())));
     Ok((layout, config(model, lora, base)))
+}
+
+/// The name that a part of the projector has inside the Python model.
+fn name_in_python(name: &str) -> String {
+    format!("model.{}", name.trim_start_matches("model."))
 }
 
 /// Where the decoder of a vision-language model is in the Python model.

@@ -1,0 +1,133 @@
+//! Replaces a run or an adapter on the command line by a whole model. A new run keeps that model in its directory, so
+//! it needs nothing of the run that it goes on from.
+
+use super::{Cli, Command};
+use crate::models::inherited::inherit_settings;
+use crate::models::lineage::Lineage;
+use crate::models::trained::TrainedModel;
+use crate::options::RunOptions;
+use crate::runs::layout;
+use crate::runs::runtime::run_interruptibly;
+use anyhow::{Context, ensure};
+use quorum_cluster::logging::notify;
+use quorum_core::RunConfig;
+use quorum_core::config::exported;
+use quorum_preflight::prepare::with_resolved_paths;
+use quorum_store::rundir::{RunDir, START_MODEL};
+use quorum_store::upgrade::LOADER;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The inherited settings, beside the model.
+const SETTINGS: &str = "inherited.toml";
+
+/// Removes the start model of a new run on drop, unless the run has begun.
+pub(super) struct UnusedStartModel(PathBuf);
+
+impl Drop for UnusedStartModel {
+    fn drop(&mut self) {
+        if RunDir::begun(&self.0).is_ok_and(|has_begun| !has_begun) && !crate::trial::pending::is_pending(&self.0) {
+            remove_start_model(&self.0);
+        }
+    }
+}
+
+fn remove_start_model(dir: &Path) {
+    let _ = fs::remove_dir_all(dir.join(START_MODEL));
+    let _ = fs::remove_file(dir.join(SETTINGS));
+}
+
+pub(super) fn resolve(cli: &mut Cli) -> anyhow::Result<Option<UnusedStartModel>> {
+    for index in 0..cli.run.voter.len() {
+        // A run that is given as a voter stands for its answers.
+        if let Some(adapter @ TrainedModel::Adapter(_)) = TrainedModel::find(cli.run.voter[index].as_ref()) {
+            cli.run.voter[index] = locate_in_cache(adapter, &cli.run)?.to_string_lossy().into_owned();
+        }
+    }
+    let model = cli.run.model.as_deref().filter(|_| !cli.typed.is_unused("model"));
+    let Some(trained) = model.and_then(TrainedModel::find) else { return Ok(None) };
+    let is_whole_run = matches!(trained, TrainedModel::Run { step: None, .. });
+    match cli.command {
+        None | Some(Command::Train) if cli.run.resume.is_none() => return prepare_run(trained, &mut cli.run),
+        None | Some(Command::Train | Command::Resume { .. } | Command::Extend(_) | Command::Compare(_)) => {}
+        Some(Command::Config { .. } | Command::SampleOnly { .. }) => {}
+        // These ask a run with all of its settings.
+        Some(Command::Eval(_) | Command::Answer(_) | Command::Ask(_) | Command::Data(_)) if is_whole_run => {}
+        Some(Command::Plan(_) | Command::Probe(_)) => {
+            let model = locate_in_cache(trained.clone(), &cli.run)?;
+            write_settings(&trained, &model, &cli.run)?;
+            adopt(&trained, model, &mut cli.run);
+        }
+        _ => cli.run.model = Some(locate_in_cache(trained, &cli.run)?),
+    }
+    Ok(None)
+}
+
+/// The settings of the command line, as far as they can be read without the model's.
+fn examine_settings(options: &RunOptions) -> RunConfig {
+    LOADER.examine(options.config.as_deref(), &options.request().set).config
+}
+
+fn locate_in_cache(trained: TrainedModel, options: &RunOptions) -> anyhow::Result<PathBuf> {
+    let cache = examine_settings(options).cache;
+    run_interruptibly(move || trained.locate_in_cache(&cache))
+}
+
+fn prepare_run(trained: TrainedModel, options: &mut RunOptions) -> anyhow::Result<Option<UnusedStartModel>> {
+    let config = examine_settings(options);
+    ensure!(!options.go_on || !config.run.dir.is_empty(), "--continue needs a run directory: give --out DIR");
+    let config = with_resolved_paths(config, &options.request());
+    let dir = PathBuf::from(&config.run.dir);
+    let model = dir.join(START_MODEL);
+    options.out = Some(dir.clone());
+
+    if options.go_on && RunDir::begun(&dir)? {
+        let earlier = Lineage::read(&model).and_then(|mut lineage| Some(lineage.runs.pop()?.run_id));
+        ensure!(
+            model.is_dir() && (earlier.is_none() || earlier == trained.find_run_id()?),
+            "run {} began with another model; choose another directory with --out",
+            dir.display()
+        );
+        adopt(&trained, model, options);
+        return Ok(None);
+    }
+
+    let _lock = RunDir::create(&dir)?;
+    let is_left_over = model.join(exported::FILE).is_file() && dir.join(SETTINGS).exists();
+    ensure!(!model.exists() || is_left_over, "{} is in the way; choose another directory with --out", model.display());
+    remove_start_model(&dir);
+    let unused = UnusedStartModel(dir.clone());
+    // It marks the start model as Quorum's own.
+    fs::write(dir.join(SETTINGS), "").with_context(|| format!("cannot write to {}", dir.display()))?;
+    let source = trained.clone();
+    let target = model.clone();
+    run_interruptibly(move || source.write(&target, &config.cache))?;
+    if write_settings(&trained, &model, options)? {
+        notify("this run has the prompt and the settings of that run, unless you give others");
+    }
+    adopt(&trained, model, options);
+    Ok(Some(unused))
+}
+
+/// Writes the settings that come with `model` beside it, and returns whether there are any.
+fn write_settings(trained: &TrainedModel, model: &Path, options: &RunOptions) -> anyhow::Result<bool> {
+    let settings = match trained {
+        TrainedModel::Run { dir, .. } => inherit_settings(dir, model, options)?.unwrap_or_default(),
+        TrainedModel::Adapter(_) => String::new(),
+    };
+    let file = model.with_file_name(SETTINGS);
+    quorum_core::durable::write(&file, settings.as_bytes()).with_context(|| file.display().to_string())?;
+    Ok(!settings.is_empty())
+}
+
+/// Gives `options` the whole `model`, and the settings beside it.
+fn adopt(trained: &TrainedModel, model: PathBuf, options: &mut RunOptions) {
+    let settings = model.with_file_name(SETTINGS);
+    if let TrainedModel::Run { dir, .. } = trained
+        && settings.metadata().is_ok_and(|file| file.len() > 0)
+    {
+        options.config.get_or_insert(settings);
+        layout::inherit_auto(dir, options);
+    }
+    options.model = Some(model);
+}
