@@ -12,7 +12,7 @@
     if (!difference) return 'no held-out rows in common';
     const { gain, changes } = difference;
     if (!gain) return changes.changed + ' of ' + changes.compared + ' answers differ';
-    return (gain.change < 0 ? '' : '+') + points(gain.change) + ' [' + gain.interval.map(points).join(', ') + ']';
+    return (gain.change < 0 ? '' : '+') + points(gain.change) + ' [' + gain.interval.map(points).join(', ') + '] on ' + changes.compared + ' answers';
   }
 
   function listCells(run, index, name) {

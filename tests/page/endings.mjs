@@ -116,7 +116,7 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await shows('#run-table', 'killed');
   await shows('#change-filters', 'against finished');
   const compared = quorum('compare', `${dir}/runs/finished`, `${dir}/runs/interrupted`);
-  const difference = await read('#run-table tbody tr:nth-child(2) td:nth-child(4)');
+  const [difference] = (await read('#run-table tbody tr:nth-child(2) td:nth-child(4)')).split(' on ');
   check(compared.includes(`the paired difference is ${difference} points`), `two runs differ as in the terminal: ${difference}`);
   check((await read('#setting-table')).includes('optim.learning_rate'), 'the settings that differ are listed');
   await shot('runs');

@@ -120,6 +120,20 @@ await inBrowser(shots, async (page, complaints, shot) => {
   check(await page.locator('#group').inputValue() !== group, 'the grid shows another answer');
   await page.keyboard.press('Escape');
   await page.locator('#row').waitFor();
+
+  const passed = await name();
+  await page.keyboard.press('ArrowRight');
+  await page.locator('#more option', { hasText: passed }).waitFor({ state: 'attached' });
+  await page.locator('#find').fill('>219<');
+  await page.keyboard.press('Enter');
+  await showing('<i>219</i>');
+  await page.locator('#more').selectOption({ label: passed });
+  await showing(passed);
+  check(last().skipped, 'a row is found by its name, and a skipped one is offered again');
+  await page.keyboard.press('Escape');
+  await page.locator('#about', { hasNotText: passed }).waitFor();
+  await page.keyboard.press('Control+z');
+  await showing(passed);
   check(complaints.length === 0, 'the console is silent ' + complaints.join(' | '));
 
   const due = await name();

@@ -54,5 +54,7 @@ pub(crate) fn build_dashboard_source(run_dir: &Path, contents: RunContents) -> a
     let evaluations = serde_json::to_value(metrics_by_version(&recovery.evaluations, questions))?;
     let run_id = history.meta.get("run_id").cloned().unwrap_or_default();
     let halted = history.halted().map(str::to_owned);
-    Ok(Source::at_rest(&run_dir.join(LEDGER), inputs, &run_id, run_dir, evaluations, note, halted))
+    let source = Source::at_rest(&run_dir.join(LEDGER), inputs, &run_id, run_dir, evaluations, note, halted);
+    source.remember(&history, &recovery);
+    Ok(source)
 }

@@ -2,7 +2,7 @@
 
 use super::changes::format_changes;
 use quorum_cluster::foreign::printable;
-use quorum_coordinator::web::{ComparedRun, RunsCompared};
+use quorum_coordinator::web::{ComparedRun, Difference, RunsCompared};
 use quorum_core::shell;
 use quorum_core::text::{Column, count, hanging, write_table};
 use quorum_votes::outcome::Level;
@@ -16,13 +16,13 @@ pub(crate) fn format_run_table(compared: &RunsCompared) -> String {
     let titles = ["run", "steps", "outcome", "accuracy", "against the first"];
     let mut rows = vec![titles.map(str::to_owned)];
     for run in &compared.runs {
-        let difference = run.against_first.as_ref().and_then(|difference| difference.gain);
+        let describe = |shared: &Difference| Some(format!("{}, n = {}", shared.gain?, shared.changes.counts.compared));
         rows.push([
             run.run_dir.clone(),
             format!("{}/{}", run.committed, run.steps),
             run.outcome.heading(),
             format_accuracy(run),
-            difference.map(|gain| gain.to_string()).unwrap_or_default(),
+            run.against_first.as_ref().and_then(describe).unwrap_or_default(),
         ]);
     }
     let mut out = String::new();

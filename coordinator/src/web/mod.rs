@@ -28,7 +28,7 @@ pub use door::{Door, welcoming};
 pub use host::local_names;
 pub use report::report_page;
 pub use source::Source;
-pub use versus::{ComparedRun, RunsCompared, compare_runs};
+pub use versus::{ComparedRun, Difference, RunsCompared, compare_runs};
 pub use watched::WatchedRun;
 
 use axum::Router;

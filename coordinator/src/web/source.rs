@@ -17,7 +17,7 @@ use quorum_core::health::{Health, Probe, assess_with_fields};
 use quorum_data::dataset::AcceptedRows;
 use quorum_store::findings::Findings;
 use quorum_store::findings::answers::{AnswerReader, AnswerSet, AnswersError, LoadedAnswers};
-use quorum_store::ledger::{Browser, Contradiction, Ledger, LedgerError, recover, supervised_per_step};
+use quorum_store::ledger::{Browser, Contradiction, History, Ledger, LedgerError, Recovery, recover, supervised_per_step};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::outcome::Outcome;
 use serde_json::{Value, json};
@@ -244,12 +244,21 @@ impl Source {
             return Ok(findings.clone());
         }
 
-        let config = &self.inputs.config;
         let history = Ledger::inspect(&self.ledger_path)?;
-        let recovery = recover(&history, supervised_per_step(config))?;
-        let findings = Arc::new(Findings::new(Path::new(&self.run_dir), config, &history, &recovery));
+        let recovery = recover(&history, supervised_per_step(&self.inputs.config))?;
+        let findings = self.make_findings(&history, &recovery);
         *cached = Some((progress, findings.clone()));
         Ok(findings)
+    }
+
+    fn make_findings(&self, history: &History, recovery: &Recovery) -> Arc<Findings> {
+        Arc::new(Findings::new(Path::new(&self.run_dir), &self.inputs.config, history, recovery))
+    }
+
+    /// Takes the ledger of a run that is not live from a caller that has read it already.
+    pub fn remember(&self, history: &History, recovery: &Recovery) {
+        let progress = Progress { steps: history.steps.len(), checks: recovery.drift.list_checks().len(), has_ended: true };
+        *self.findings.lock().unwrap_or_else(PoisonError::into_inner) = Some((progress, self.make_findings(history, recovery)));
     }
 
     /// Which model to use instead, if the run has drifted and no test overrules that.

@@ -386,22 +386,26 @@ def replace_images(rows: list[Row]) -> dict[str, Path]:
             f"the data needs a column `image` with paths or images, or one of questions, and has only {', '.join(rows[0])}"
         )
 
-    by_row = []
-    for index, row in enumerate(rows):
-        cell = row[column] if column == IMAGES and column in row else row.pop(column, None)
-        listed = cell if isinstance(cell, list | tuple) else [] if cell is None and has_questions else [cell]
-        # This is how Hugging Face's `datasets` stores an image.
-        images = [image.get("bytes") or image.get("path") if isinstance(image, Mapping) else image for image in listed]
-        by_row.append((isinstance(cell, list | tuple), images, [read_image(image, index) for image in images]))
-
-    files = [image for _, _, read in by_row for image in read if isinstance(image, Path)]
+    cells = [row.pop(column, None) for row in rows]
+    given = [list_images(cell, may_lack=has_questions) for cell in cells]
+    read = [[read_image(image, index) for image in images] for index, images in enumerate(given)]
+    files = [image for images in read for image in images if isinstance(image, Path)]
     root = os.path.commonpath([file.parent for file in files]) if files else ""
-    for row, (is_list, images, read) in zip(rows, by_row, strict=True):
-        names = [str(image.relative_to(root)) if isinstance(image, Path) else image for image in read]
-        if not is_list and read and isinstance(read[0], Path):
-            row.setdefault("id", os.fspath(images[0]))
+    for index, row in enumerate(rows):
+        names = [str(image.relative_to(root)) if isinstance(image, Path) else image for image in read[index]]
+        is_list = isinstance(cells[index], list | tuple)
+        if not is_list and names and isinstance(read[index][0], Path):
+            row.setdefault("id", os.fspath(given[index][0]))
         row[IMAGES if column == IMAGES else "image"] = names if is_list else next(iter(names), None)
     return {str(file.relative_to(root)): file for file in map(find_file, files)}
+
+
+def list_images(cell: Any, *, may_lack: bool) -> list[Any]:
+    if cell is None and may_lack:
+        return []
+    images = cell if isinstance(cell, list | tuple) else [cell]
+    # This is how Hugging Face's `datasets` stores an image.
+    return [(image.get("bytes") or image.get("path")) if isinstance(image, Mapping) else image for image in images]
 
 
 def read_image(image: object, row: int) -> Path | str:

@@ -10,7 +10,7 @@ Settings = Mapping[str, Any]
 
 
 def format_options(**options: PathLike | float | list[str] | None) -> list[str]:
-    words = []
+    words: list[str] = []
     for name, value in options.items():
         flag = "--" + name.replace("_", "-")
         if value is True:

@@ -86,6 +86,8 @@ struct Page {
     records: Vec<Record>,
     /// With a schema, the cells of these rows.
     cells: Vec<Record>,
+    /// Their images, by hash.
+    images: HashMap<String, ImageBytes>,
 }
 
 impl AcceptedRows {
@@ -166,7 +168,8 @@ impl AcceptedRows {
                 self.read_page(number).inspect_err(|error| tracing::warn!("the run's rows are damaged: {error}"));
             let records = Vec::from_iter(rows.into_iter().flatten().map(|row| row.into_record(&self.finder)));
             let cells = self.schema.as_ref().map(|schema| by_field::split_into_cells(&records, schema));
-            Page { records, cells: cells.unwrap_or_default() }
+            let images = records.iter().flat_map(|record| &record.images).map(|image| (image.hash(), image.clone()));
+            Page { images: images.collect(), cells: cells.unwrap_or_default(), records }
         })
     }
 
@@ -176,8 +179,8 @@ impl AcceptedRows {
     }
 }
 
-fn find_image<'a>(pages: impl Iterator<Item = &'a Page>, hash: &str) -> Option<&'a ImageBytes> {
-    pages.flat_map(|page| &page.records).flat_map(|record| &record.images).find(|image| image.hash() == hash)
+fn find_image<'a>(mut pages: impl Iterator<Item = &'a Page>, hash: &str) -> Option<&'a ImageBytes> {
+    pages.find_map(|page| page.images.get(hash))
 }
 
 fn read_json<T: DeserializeOwned>(archive: &mut ZipArchive<File>, name: &str) -> io::Result<T> {
