@@ -287,7 +287,7 @@
     }
     Q.runs[0].name = names[0];
     $('runs').hidden = $('pick').hidden = false;
-    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'Each chart compares its first metric.');
+    $('runs').replaceChildren(...Q.runs.map((r, i) => h('i', { style: { '--k': 'var(--c' + (i + 1) + ')' } }, r.name)), 'A chart of several metrics shows only its first.');
     $('filters').elements.run.replaceChildren(...Q.runs.map((r, i) => h('option', { value: i }, r.name)));
   }
 

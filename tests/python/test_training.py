@@ -73,6 +73,14 @@ def test_the_majority_adds_to_a_function():
     assert list(responses.reward) == list(responses.text.str.len() / 16 + 2 * agrees)
 
 
+def test_a_run_that_goes_on_has_the_functions_that_the_first_had():
+    quorum.train(ROWS, out="first", rewards=lambda completions: [len(one[0]["content"]) for one in completions], steps=1, **TASK)
+    next(Path(".quorum-inputs").rglob("rewards.py")).write_text("raise SystemExit")
+    quorum.train(ROWS[:2], model="first", out="run")
+    responses = read_responses()
+    assert list(responses.reward) == list(responses.text.str.len()) != []
+
+
 def test_a_function_that_cannot_be_sent_is_refused_at_once():
     lock = threading.Lock()
     with pytest.raises(quorum.QuorumError, match="inside the function"):

@@ -11,10 +11,11 @@ use crate::runs::runtime::run_interruptibly;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
-use quorum_core::config::exported;
+use quorum_core::config::{exported, list_given_keys};
 use quorum_preflight::prepare::with_resolved_paths;
 use quorum_store::rundir::{RunDir, START_MODEL};
 use quorum_store::upgrade::LOADER;
+use quorum_votes::reward_code::RewardCode;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +36,7 @@ impl Drop for UnusedStartModel {
 fn remove_start_model(dir: &Path) {
     let _ = fs::remove_dir_all(dir.join(START_MODEL));
     let _ = fs::remove_file(dir.join(SETTINGS));
+    RewardCode::remove(dir);
 }
 
 pub(super) fn resolve(cli: &mut Cli) -> anyhow::Result<Option<UnusedStartModel>> {
@@ -104,6 +106,12 @@ fn prepare_run(trained: TrainedModel, options: &mut RunOptions) -> anyhow::Resul
     run_interruptibly(move || source.write(&target, &config.cache))?;
     if write_settings(&trained, &model, options)? {
         notify("this run has the prompt and the settings of that run, unless you give others");
+        if let TrainedModel::Run { dir: earlier, .. } = &trained
+            && !list_given_keys(None, &options.request().set).contains("rollout.reward_functions")
+        {
+            // The user may have edited the functions' files since.
+            RewardCode::inherit(earlier, &dir).context("cannot copy the reward functions")?;
+        }
     }
     adopt(&trained, model, options);
     Ok(Some(unused))

@@ -110,6 +110,13 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         let base = history.meta.get(MODEL_AS_GIVEN).filter(|_| quorum_hub::named(&config.model.path).is_none());
         let base = base.cloned().unwrap_or_else(|| display_name(&config.model.path));
         quorum_model::save_adapter(&to, &checkpoint, &parts, &weights, &base, &extra)?;
+        if facts.lineage.runs.len() > 1 {
+            notify(&format!(
+                "note: this adapter works only on the model that its run began with, {}; to share the result, export it \
+                 without --adapter",
+                config.model.path
+            ));
+        }
         remember_base(&facts.model_files, &config.model.path, &config.cache);
     } else {
         let (mut checkpoint, merged_weights) = match audience {

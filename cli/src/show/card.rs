@@ -82,7 +82,7 @@ fn write_front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &
     let relation = if facts.adapter && facts.lineage.runs.len() < 2 { "adapter" } else { "finetune" };
     let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
     let has_used_labels = facts.lineage.runs.iter().any(|run| run.tags.iter().all(|tag| tag != LABEL_FREE));
-    let applies = |tag: &&str| !facts.is_start_model && !(has_used_labels && *tag == LABEL_FREE);
+    let applies = |tag: &&str| !(facts.is_start_model || has_used_labels && *tag == LABEL_FREE);
     for tag in list_method_tags(config).into_iter().filter(applies) {
         let _ = writeln!(out, "- {tag}");
     }
@@ -138,10 +138,11 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
     if let Some(check) = facts.drift.as_ref().and_then(|drift| drift.find_drift_near(facts.steps)) {
         let _ = writeln!(out, "**Its run drifted:** {}.\n", check.describe());
     }
+    let unknown = if facts.licence.is_empty() { " The files of that model did not name its licence." } else { "" };
     let _ = writeln!(
         out,
         "**Licence: the same as the base model's.** This is a derivative of {base}; its licence and terms of use \
-         hold, and those of the data below. No further rights are granted.\n"
+         hold, and those of the data below. No further rights are granted.{unknown}\n"
     );
 }
 
@@ -163,7 +164,10 @@ fn write_lineage(out: &mut String, base: &str, facts: &Facts) {
         let _ = writeln!(out, "| {} |", cells.map(|cell| markdown(cell)).join(" | "));
     }
     if facts.adapter {
-        let _ = writeln!(out, "\n**This adapter belongs on the model of the last run but one**, and not on the first.");
+        let _ = writeln!(
+            out,
+            "\n**This adapter does not fit the base model.** `BASE_MODEL` below is the model that the last run began with."
+        );
     }
     let _ = writeln!(out);
 }

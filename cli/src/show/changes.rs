@@ -10,15 +10,15 @@ const WIDTH: usize = 80;
 /// The columns that an answer or a label may take.
 const ANSWER_WIDTH: usize = 18;
 
-/// Empty if no answer has changed.
-pub(crate) fn format_changes(summary: &ChangeSummary) -> String {
+/// Empty if no answer has changed. `when` completes the words "answers changed".
+pub(crate) fn format_changes(summary: &ChangeSummary, when: &str) -> String {
     let ChangeCounts { compared, changed, fixed, broken, is_graded } = summary.counts;
     if changed == 0 {
         return String::new();
     }
     let answers = if summary.set.origin == Origin::Drift { "clear training answers" } else { "held-out answers" };
     let effects = if is_graded { format!(": {fixed} fixed, {broken} broken") } else { String::new() };
-    let counts = format!("{changed} of {compared} {answers} changed at step {}{effects}", summary.set.step);
+    let counts = format!("{changed} of {compared} {answers} changed {when}{effects}");
 
     let mut out = hanging("", &counts, 4, WIDTH);
     if !summary.commonest.is_empty() {

@@ -57,7 +57,7 @@ pub(crate) fn format_two_runs(compared: &RunsCompared) -> String {
     out += "\n";
     out += &hanging("", &describe_difference(first, second), 4, WIDTH);
     if let Some(difference) = &second.against_first {
-        out += &format_changes(&difference.changes);
+        out += &format_changes(&difference.changes, &format!("from {} to {}", first.run_dir, second.run_dir));
     }
     out + &format!("view  quorum view {} {}\n", shell::word(&first.run_dir), shell::word(&second.run_dir))
 }
@@ -75,15 +75,16 @@ fn describe_difference(first: &ComparedRun, second: &ComparedRun) -> String {
         Level::Worse => format!("{} is better", first.run_dir),
         _ => "cannot tell which is better".to_owned(),
     };
+    let accuracy = difference.first_accuracy.unwrap_or_default();
     format!(
-        "{verdict}: {} has {} at step {}, and {} has {} at step {}; on the {} that both gave, the paired difference \
-         is {gain} points",
+        "{verdict}: on {} that both gave, {} has {:.1} % at step {}, and {} has {:.1} % at step {}; the paired \
+         difference is {gain} points",
+        count(difference.changes.counts.compared as u64, "answer"),
         first.run_dir,
-        format_accuracy(first),
+        100.0 * accuracy,
         difference.first_step,
         second.run_dir,
-        format_accuracy(second),
-        difference.changes.set.step,
-        count(difference.changes.counts.compared as u64, "answer")
+        100.0 * (accuracy + gain.change).max(0.0),
+        difference.changes.set.step
     )
 }

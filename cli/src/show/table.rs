@@ -26,7 +26,7 @@ pub fn table(report: &Report) -> String {
     write_rewards(&mut out, &report.eval);
     write_accuracy(&mut out, &report.eval);
     if let Some(changes) = report.changes.as_ref().filter(|changes| changes.counts.changed > 0) {
-        out += &(format_changes(changes) + "\n");
+        out += &(format_changes(changes, &format!("at step {}", changes.set.step)) + "\n");
     }
     write_training_summary(&mut out, report);
     write_skipped(&mut out, report);

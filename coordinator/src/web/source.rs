@@ -17,7 +17,9 @@ use quorum_core::health::{Health, Probe, assess_with_fields};
 use quorum_data::dataset::AcceptedRows;
 use quorum_store::findings::Findings;
 use quorum_store::findings::answers::{AnswerReader, AnswerSet, AnswersError, LoadedAnswers};
-use quorum_store::ledger::{Browser, Contradiction, History, Ledger, LedgerError, Recovery, recover, supervised_per_step};
+use quorum_store::ledger::{
+    Browser, Contradiction, History, Ledger, LedgerError, Recovery, recover, supervised_per_step,
+};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::outcome::Outcome;
 use serde_json::{Value, json};
@@ -257,8 +259,10 @@ impl Source {
 
     /// Takes the ledger of a run that is not live from a caller that has read it already.
     pub fn remember(&self, history: &History, recovery: &Recovery) {
-        let progress = Progress { steps: history.steps.len(), checks: recovery.drift.list_checks().len(), has_ended: true };
-        *self.findings.lock().unwrap_or_else(PoisonError::into_inner) = Some((progress, self.make_findings(history, recovery)));
+        let progress =
+            Progress { steps: history.steps.len(), checks: recovery.drift.list_checks().len(), has_ended: true };
+        *self.findings.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((progress, self.make_findings(history, recovery)));
     }
 
     /// Which model to use instead, if the run has drifted and no test overrules that.

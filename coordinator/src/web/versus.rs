@@ -7,6 +7,7 @@ use super::source::{ApiError, Source};
 use quorum_core::config;
 use quorum_store::findings::answers::{AnswerSet, AnsweredRows, ChangeSummary, LoadedAnswers, Origin, RowContent};
 use quorum_store::record::shared::share_settings;
+use quorum_store::rundir::START_MODEL;
 use quorum_votes::changes::{Changes, RowAnswer, measure_accuracy};
 use quorum_votes::evaluate::Gain;
 use quorum_votes::outcome::Outcome;
@@ -44,6 +45,8 @@ pub struct ComparedRun {
 #[derive(Debug, Serialize)]
 pub struct Difference {
     pub first_step: u64,
+    /// The accuracy of the first run on these rows.
+    pub first_accuracy: Option<f64>,
     /// The paired difference in accuracy; `None` without labels.
     pub gain: Option<Gain>,
     pub changes: ChangeSummary,
@@ -136,6 +139,7 @@ impl Side {
             measured_step: self.sets.first().map(|set| set.step),
             against_first: paired.map(|PairedRuns { first_step, set, changes, rows }| Difference {
                 first_step,
+                first_accuracy: measure_accuracy(changes.pairs.iter().map(|pair| &pair.before)),
                 gain: changes.measure_gain(),
                 changes: rows.summarize(set, &changes),
             }),
@@ -183,7 +187,9 @@ fn list_differing_settings(sources: &[Arc<Source>]) -> Vec<DifferingSetting> {
         let without_folders = Vec::from_iter(shortened.iter().map(read));
         let distinct = count_distinct(&values);
         if distinct > 1 {
-            let values = if count_distinct(&without_folders) == distinct { without_folders } else { values };
+            let is_clear = without_folders.iter().all(|value| !value.contains(START_MODEL));
+            let values =
+                if is_clear && count_distinct(&without_folders) == distinct { without_folders } else { values };
             settings.push(DifferingSetting { key, values });
         }
     }

@@ -165,8 +165,8 @@ impl Changes {
 }
 
 /// The accuracy of these answers; `None` without labels.
-pub fn measure_accuracy(answers: &[RowAnswer]) -> Option<f64> {
-    let scores = average_by_row(answers.iter().filter_map(|answer| Some((answer.row, answer.score?))));
+pub fn measure_accuracy<'a>(answers: impl IntoIterator<Item = &'a RowAnswer>) -> Option<f64> {
+    let scores = average_by_row(answers.into_iter().filter_map(|answer| Some((answer.row, answer.score?))));
     (!scores.is_empty()).then(|| average(&scores))
 }
 

@@ -18,6 +18,33 @@ impl RewardCode {
         Self(Path::new(&config.run.dir).join(FOLDER))
     }
 
+    /// Gives a new run the copies of an earlier one, unless its functions have failed.
+    ///
+    /// # Errors
+    /// A file cannot be copied.
+    pub fn inherit(earlier_dir: &Path, run_dir: &Path) -> std::io::Result<()> {
+        let earlier = Self(earlier_dir.join(FOLDER));
+        let mut pending = Vec::from_iter((earlier.0.is_dir() && !earlier.has_failed()).then(PathBuf::new));
+        while let Some(folder) = pending.pop() {
+            let target = run_dir.join(FOLDER).join(&folder);
+            fs::create_dir_all(&target)?;
+            for entry in fs::read_dir(earlier.0.join(&folder))? {
+                let entry = entry?;
+                if entry.file_type()?.is_dir() {
+                    pending.push(folder.join(entry.file_name()));
+                } else {
+                    quorum_core::durable::write(&target.join(entry.file_name()), &fs::read(entry.path())?)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the copies from a directory whose run has not begun.
+    pub fn remove(run_dir: &Path) {
+        let _ = fs::remove_dir_all(run_dir.join(FOLDER));
+    }
+
     pub fn folder(&self) -> &Path {
         &self.0
     }

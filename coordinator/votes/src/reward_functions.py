@@ -385,6 +385,11 @@ def main() -> None:
     sys.stdout = sys.stderr
     sys.dont_write_bytecode = True
 
+    if "keeper" in settings:
+        keeper: Json = {"__name__": "quorum_reward_code"}
+        exec(compile(settings["keeper"]["source"], "<quorum>", "exec"), keeper)  # noqa: S102
+        keeper["keep_sources"](Path(settings["keeper"]["folder"]))
+
     if "check" in settings:
         try:
             print(json.dumps(check(settings)), file=replies, flush=True)
@@ -393,10 +398,6 @@ def main() -> None:
             os._exit(1)
         # A thread that the user's module has started must not keep this process alive.
         os._exit(0)
-
-    keeper: Json = {"__name__": "quorum_reward_code"}
-    exec(compile(settings["keeper"]["source"], "<quorum>", "exec"), keeper)  # noqa: S102
-    keeper["keep_sources"](Path(settings["keeper"]["folder"]))
 
     functions: list[Function] = []
     # The run keeps its functions from now on. A fault shows again with the first request, and is reported then.

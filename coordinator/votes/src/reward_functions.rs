@@ -53,10 +53,14 @@ fn make_settings(config: &RunConfig) -> Value {
     json!({"functions": RewardFunction::list(config), "kwargs": kwargs, "steps": config.run.steps})
 }
 
+fn describe_keeper(code: &RewardCode) -> Value {
+    json!({"source": KEEPER, "folder": code.open().to_string_lossy()})
+}
+
 /// Starts a copy at once, so that the run keeps the functions as they are now.
 pub(super) fn connect(config: &RunConfig, code: &RewardCode, logs: &Path) -> ProgramClient {
     let mut settings = make_settings(config);
-    settings["keeper"] = json!({"source": KEEPER, "folder": code.open().to_string_lossy()});
+    settings["keeper"] = describe_keeper(code);
     let remedy = format!("logs/{LOG} has its output; fix it and resume");
     let wording = Wording { name: "the reward function".to_owned(), remedy };
     let launch = Box::new(move || Ok(make_command(&settings)));
@@ -86,6 +90,11 @@ fn check_rows(rows: &ScoredRows) -> Result<(), String> {
     let columns = rows.read_columns(first.row);
     let names = columns.as_object().into_iter().flatten().map(|(name, _)| (name.clone(), Value::Null));
     settings["check"] = Value::Object(names.collect());
+    // A run that goes on from another has its copies already.
+    let code = RewardCode::from_config(config);
+    if code.folder().is_dir() {
+        settings["keeper"] = describe_keeper(&code);
+    }
 
     let timeout = Duration::from_secs_f64(2.0 * config.rollout.reward_seconds);
     // An import may start processes, which end with the guard.

@@ -21,7 +21,10 @@ import base64, pickle, sys
 
 sys.path.extend({search_path!r})
 QUOTED_SOURCES = {sources!r}
-globals().update(pickle.loads(base64.b64decode({pickled!r})))
+try:
+    globals().update(pickle.loads(base64.b64decode({pickled!r})))
+except (AttributeError, TypeError, ValueError) as error:
+    raise RuntimeError("these functions need the Python that saved them, " + {python!r}) from error
 """
 
 
@@ -73,6 +76,7 @@ def format_loader(functions: dict[str, Callable[..., Any]]) -> str:
         ) from error
     return LOADER.format(
         search_path=[os.path.abspath(folder) for folder in sys.path],
+        python=sys.executable,
         sources={name: read_source(function) for name, function in functions.items()},
         pickled=base64.b64encode(pickled).decode(),
     )

@@ -52,7 +52,9 @@ pub(super) fn collect_notes(
     } else {
         // A trial has seen how the model answers.
         let had_trial = request.decisions.iter().any(|decision| decision.topic == Topic::Prompt);
-        notes.extend(unusual_settings.into_iter().filter(|note| !had_trial || note != unusual::UNASKED_BOX));
+        // So has the run that exported the model.
+        let is_known = had_trial || config::exported::has_settings(&config.model.path);
+        notes.extend(unusual_settings.into_iter().filter(|note| !is_known || note != unusual::UNASKED_BOX));
     }
     notes
 }

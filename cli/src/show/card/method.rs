@@ -68,6 +68,12 @@ fn describe_objective(config: &RunConfig, pool_steps: Option<[bool; 3]>) -> Stri
 
 fn describe_reward(config: &RunConfig) -> String {
     let rule = config.rollout.reward.rule();
+    if config.rollout.reward == RewardSource::Majority && config.teacher.votes() && !config.imitates() {
+        let teacher = if config.teacher.every == 0 { "the start model" } else { "an earlier version of the model" };
+        return rule
+            .description
+            .replace("the group's own majority answer", &format!("the majority answer of {teacher}"));
+    }
     let truth = match config.rollout.ground_truth {
         _ if config.rollout.reward != RewardSource::Function => "",
         GroundTruth::Label => ", which were given the training data's **labels**, where it had any",

@@ -50,7 +50,7 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
     let cool = config.eval.cool_temperature;
     let _ = writeln!(
         out,
-        "\n`mean of samples` is the mean of {samples} responses at temperature {temperature}, `low temperature` at \
+        "\n`mean of samples` is the mean of the samples, {samples} for each question, at temperature {temperature}, `low temperature` at \
          {cool}, `vote` their majority at {temperature} (a tie is wrong).\n"
     );
     if let Some(gains) = &facts.gain {
