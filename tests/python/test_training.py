@@ -62,6 +62,23 @@ def test_rows_may_have_several_images_or_none():
     assert (first["image"].count(".png"), second["image"].count(".png"), third["image"]) == (2, 1, None)
 
 
+def test_a_message_may_hold_an_image():
+    parts = [{"type": "image", "image": Image.new("RGB", (32, 32), "red")}, {"type": "text", "text": "Which?"}]
+    [row] = quorum.answer([{"prompt": [{"role": "user", "content": parts}]}], model="smolvlm", short_answers=True)
+    assert (row["image"][-4:], row["error"]) == (".png", None)
+
+
+@pytest.mark.long
+def test_a_class_reaches_a_function_as_its_index():
+    import datasets
+
+    rows = datasets.Dataset.from_list([{**row, "label": row["bonus"] % 2} for row in ROWS])
+    rows = rows.cast_column("label", datasets.ClassLabel(names=["no", "yes"]))
+    quorum.train(rows, out="run", rewards=lambda completions, label: [one == 1 for one in label], steps=1, **TASK)
+    responses = read_responses()
+    assert list(responses.reward) == list(responses.row % 2)
+
+
 def test_the_majority_adds_to_a_function():
     def brief(completions, **kwargs):
         return [len(text) / 8 for text in completions]
@@ -71,6 +88,7 @@ def test_the_majority_adds_to_a_function():
     agrees = responses.votes == responses.groupby("row").votes.transform("max")
     assert agrees.any() and not agrees.all()
     assert list(responses.reward) == list(responses.text.str.len() / 16 + 2 * agrees)
+    assert {"reward_by_part/brief", "reward_by_part/majority"} <= json.loads(Path("run/metrics.jsonl").read_text()).keys()
 
 
 def test_a_run_that_goes_on_has_the_functions_that_the_first_had():
@@ -104,8 +122,11 @@ DEFINE = f"""
 import quorum_vlm as quorum
 WEIGHT = 0.25
 
+def read(completion):
+    return completion[0]["content"]
+
 def odd(completions, **kwargs):
-    return [WEIGHT * (len(completion[0]["content"]) % 3) for completion in completions]
+    return [WEIGHT * (len(read(completion)) % 3) for completion in completions]
 
 def train(out, **options):
     rows = [{{"question": f"What is {{n}}?"}} for n in range(4)]

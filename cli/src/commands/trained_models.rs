@@ -84,9 +84,9 @@ fn prepare_run(trained: TrainedModel, options: &mut RunOptions) -> anyhow::Resul
     options.out = Some(dir.clone());
 
     if options.go_on && RunDir::begun(&dir)? {
-        let earlier = Lineage::read(&model).and_then(|mut lineage| Some(lineage.runs.pop()?.run_id));
+        let earlier = Lineage::read(&model).and_then(|mut lineage| lineage.runs.pop());
         ensure!(
-            model.is_dir() && (earlier.is_none() || earlier == trained.find_run_id()?),
+            model.is_dir() && earlier.map_or(Ok(true), |earlier| trained.is_result_of(&earlier))?,
             "run {} began with another model; choose another directory with --out",
             dir.display()
         );

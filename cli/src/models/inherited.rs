@@ -3,7 +3,7 @@
 use crate::options::RunOptions;
 use crate::runs::stored::read_run;
 use quorum_core::config::{self, Precision, RunConfig, exported};
-use quorum_core::reward::RewardSource;
+use quorum_core::reward::{RewardFunction, RewardSource};
 use std::path::Path;
 
 /// These belong to one run, or to the machine that it ran on. A key that ends in a dot stands for its section.
@@ -42,6 +42,13 @@ pub(crate) fn inherit_settings(dir: &Path, model: &Path, options: &RunOptions) -
     }
     if given.contains("rollout.reward") && config.rollout.reward == RewardSource::Majority {
         dropped.extend(VOTE_KEYS);
+    }
+    if given.contains("rollout.reward") && RewardFunction::find_majority_weight(&config).is_some() {
+        // That reward has implied it.
+        dropped.push("rollout.ground_truth");
+    }
+    if given.contains("rollout.reward") && !given.contains("rollout.reward_functions") {
+        dropped.extend(["rollout.reward_functions", "rollout.reward_kwargs"]);
     }
     if config.train.lora.rank > 0 {
         // The adapters are merged, and bf16 would round away what they learned.

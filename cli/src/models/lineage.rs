@@ -7,6 +7,8 @@ use std::path::Path;
 
 /// Its key in [`exported::FILE`].
 const KEY: &str = "lineage";
+/// The tag of a run that has used no labels.
+pub(crate) const LABEL_FREE: &str = "label-free";
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Lineage {
@@ -28,6 +30,12 @@ pub struct LineageRun {
     pub outcome: String,
     /// The BLAKE3 of its start model's files.
     pub start_model_files: String,
+}
+
+impl LineageRun {
+    pub fn may_have_used_labels(&self) -> bool {
+        self.tags.iter().all(|tag| tag != LABEL_FREE)
+    }
 }
 
 impl Lineage {

@@ -3,7 +3,7 @@
 use super::checkpoint::{choose, recorded_digest};
 use super::export::{Audience, export_checkpoint};
 use super::export_options::ExportOptions;
-use super::lineage::Lineage;
+use super::lineage::{Lineage, LineageRun};
 use crate::answers::files::digest_json;
 use crate::runs::stored::{is_run, read_run};
 use anyhow::{Context, anyhow, bail};
@@ -52,11 +52,16 @@ impl TrainedModel {
         (is_adapter && is_ours()).then(|| Self::Adapter(path.to_owned()))
     }
 
-    /// The id of the run that trained it, if that is known.
-    pub fn find_run_id(&self) -> anyhow::Result<Option<String>> {
+    /// Whether it is the model of this run. Without a step, any of the run's steps fits, since a run may be extended.
+    pub fn is_result_of(&self, run: &LineageRun) -> anyhow::Result<bool> {
         Ok(match self {
-            Self::Run { dir, .. } => Some(read_run(dir)?.0.run_id().to_owned()),
-            Self::Adapter(dir) => Lineage::read(dir).and_then(|mut lineage| Some(lineage.runs.pop()?.run_id)),
+            Self::Run { dir, step } => {
+                read_run(dir)?.0.run_id() == run.run_id && step.is_none_or(|step| step == run.steps)
+            }
+            Self::Adapter(dir) => {
+                let own = Lineage::read(dir).and_then(|mut lineage| lineage.runs.pop());
+                own.is_some_and(|own| own.run_id == run.run_id && own.steps == run.steps)
+            }
         })
     }
 
@@ -68,9 +73,14 @@ impl TrainedModel {
         };
         match export_checkpoint(&ExportOptions::exact(dir, step, to.to_owned()), Audience::User) {
             Ok(exported) => notify(&format!("the model is that of step {} of {}", exported.facts.steps, dir.display())),
-            Err(error) if format!("{error}").contains("--step") => {
-                let example = shell::path(&dir.join("checkpoints/step-N"));
-                bail!("{error}; in place of --step, name the checkpoint as --model {example}")
+            Err(error) if error.to_string().contains("--step") => {
+                // The commands that come here have no such option.
+                let text = error.to_string();
+                let cause = Vec::from_iter(text.split("; ").filter(|part| !part.contains("--step"))).join("; ");
+                bail!(
+                    "{cause}; to insist, name a checkpoint as --model {}",
+                    shell::path(&dir.join("checkpoints/step-N"))
+                )
             }
             Err(error) => return Err(error),
         }

@@ -17,14 +17,13 @@ pub use facts::{Facts, RowText};
 pub use results::sharpening;
 pub(crate) use results::{ENOUGH_RETAINED, describe_rounding_loss};
 
+use crate::models::lineage::{LABEL_FREE, LineageRun};
 use method::describe_method;
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::text::count;
 use quorum_store::record::escape::markdown;
 use std::fmt::Write;
 use text::{display_name, quote};
-
-const LABEL_FREE: &str = "label-free";
 
 /// Renders the card as a README.md with front matter.
 pub fn card(config: &RunConfig, facts: &Facts) -> String {
@@ -71,17 +70,17 @@ fn write_front_matter(out: &mut String, base: &str, config: &RunConfig, facts: &
     } else {
         "transformers"
     };
-    let _ = writeln!(
-        out,
-        "---\nlibrary_name: {library}\npipeline_tag: {task}\nbase_model: {}",
-        quote(base).replace('<', "\\u003c")
-    );
+    let _ = writeln!(out, "---\nlibrary_name: {library}\npipeline_tag: {task}");
+    // The adapter of a later run does not fit the base model.
+    if !facts.adapter || facts.lineage.runs.len() < 2 {
+        let relation = if facts.adapter { "adapter" } else { "finetune" };
+        let _ = writeln!(out, "base_model: {}\nbase_model_relation: {relation}", quote(base).replace('<', "\\u003c"));
+    }
     for (key, value) in &facts.licence {
         let _ = writeln!(out, "{key}: {}", quote(value).replace('<', "\\u003c"));
     }
-    let relation = if facts.adapter && facts.lineage.runs.len() < 2 { "adapter" } else { "finetune" };
-    let _ = writeln!(out, "base_model_relation: {relation}\ntags:\n- quorum");
-    let has_used_labels = facts.lineage.runs.iter().any(|run| run.tags.iter().all(|tag| tag != LABEL_FREE));
+    let _ = writeln!(out, "tags:\n- quorum");
+    let has_used_labels = facts.lineage.runs.iter().any(LineageRun::may_have_used_labels);
     let applies = |tag: &&str| !(facts.is_start_model || has_used_labels && *tag == LABEL_FREE);
     for tag in list_method_tags(config).into_iter().filter(applies) {
         let _ = writeln!(out, "- {tag}");
@@ -128,6 +127,10 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
         outcome.in_brief(),
         describe_method(config, facts.pool_steps)
     );
+    if facts.lineage.runs.iter().rev().skip(1).any(LineageRun::may_have_used_labels) {
+        let _ =
+            writeln!(out, "That describes the last run. **An earlier one may have used labels**, as listed below.\n");
+    }
     if facts.is_chosen_by_test {
         let _ = writeln!(
             out,

@@ -4,13 +4,15 @@
 use super::changes::{ChangeFilter, make_page};
 use super::headline::{describe_method, name_model};
 use super::source::{ApiError, Source};
-use quorum_core::config;
+use quorum_core::config::{self, RunConfig};
+use quorum_core::reward::RewardFunction;
 use quorum_store::findings::answers::{AnswerSet, AnsweredRows, ChangeSummary, LoadedAnswers, Origin, RowContent};
-use quorum_store::record::shared::share_settings;
+use quorum_store::record::shared::{share_settings, shorten_path};
 use quorum_store::rundir::START_MODEL;
 use quorum_votes::changes::{Changes, RowAnswer, measure_accuracy};
 use quorum_votes::evaluate::Gain;
 use quorum_votes::outcome::Outcome;
+use quorum_votes::reward_code::RewardCode;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -169,8 +171,22 @@ fn renumber(from: &LoadedAnswers, to: &LoadedAnswers, has_same_template: bool) -
     from.trained.iter().filter_map(to_new_row).collect()
 }
 
+/// The run's settings, in which a reward function is named by its code and not by its folder.
+fn make_comparable(source: &Source) -> RunConfig {
+    let mut config = source.inputs.config.clone();
+    for spec in &mut config.rollout.reward_functions {
+        if let Ok(function) = spec.parse::<RewardFunction>()
+            && let Some(digest) = RewardCode::identify(source.run_dir.as_ref(), function.file.as_ref())
+        {
+            *spec = format!("{} ({digest})", shorten_path(spec));
+        }
+    }
+    config
+}
+
 fn list_differing_settings(sources: &[Arc<Source>]) -> Vec<DifferingSetting> {
-    let configs = || sources.iter().map(|source| &source.inputs.config);
+    let comparable = Vec::from_iter(sources.iter().map(|source| make_comparable(source)));
+    let configs = || comparable.iter();
     let whole = Vec::from_iter(configs().map(|config| config::to_table(&config.published()).unwrap_or_default()));
     let shortened = Vec::from_iter(configs().map(share_settings));
     let mut keys = Vec::new();

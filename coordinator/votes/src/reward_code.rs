@@ -40,6 +40,12 @@ impl RewardCode {
         Ok(())
     }
 
+    /// The beginning of the digest of the copy that the run in `run_dir` has of a file.
+    pub fn identify(run_dir: &Path, original: &Path) -> Option<String> {
+        let source = fs::read(run_dir.join(FOLDER).join(original.strip_prefix("/").ok()?)).ok()?;
+        Some(format!("{:.8}", blake3::hash(&source).to_hex()))
+    }
+
     /// Removes the copies from a directory whose run has not begun.
     pub fn remove(run_dir: &Path) {
         let _ = fs::remove_dir_all(run_dir.join(FOLDER));

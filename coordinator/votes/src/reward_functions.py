@@ -324,8 +324,8 @@ def to_number(value: Any) -> float | None:
     return number if math.isfinite(number) else None
 
 
-def score_group(functions: list[Function], group: Group) -> Json:
-    """The weighted sum of the functions. With several of them, each is a part too, and prefixes its own parts."""
+def score_group(functions: list[Function], group: Group, *, adds_vote: bool) -> Json:
+    """The weighted sum of the functions. With several rewards, each is a part too, and prefixes its own parts."""
     totals: list[float | None] = [None] * len(group.texts)
     parts: dict[str, list[float]] = {}
     names = [function.name for function in functions]
@@ -334,7 +334,7 @@ def score_group(functions: list[Function], group: Group) -> Json:
         for index, reward in enumerate(rewards):
             if reward is not None:
                 totals[index] = (totals[index] or 0.0) + function.weight * reward
-        if len(functions) == 1:
+        if len(functions) == 1 and not adds_vote:
             parts = own_parts
             continue
         title = function.name if names.count(function.name) == 1 else function.title.replace(".py:", ".")
@@ -406,7 +406,7 @@ def main() -> None:
     for line in requests:
         try:
             functions = functions or load_functions(settings)
-            reply = score_group(functions, Group(json.loads(line), settings["steps"]))
+            reply = score_group(functions, Group(json.loads(line), settings["steps"]), adds_vote=settings["adds_vote"])
         except RewardError as error:
             traceback.print_exc()
             reply = {"function_error": str(error)}

@@ -50,7 +50,8 @@ fn make_command(settings: &Value) -> Command {
 
 fn make_settings(config: &RunConfig) -> Value {
     let kwargs = serde_json::from_str(&config.rollout.reward_kwargs).unwrap_or_else(|_| json!({}));
-    json!({"functions": RewardFunction::list(config), "kwargs": kwargs, "steps": config.run.steps})
+    let adds_vote = RewardFunction::find_majority_weight(config).is_some();
+    json!({"functions": RewardFunction::list(config), "kwargs": kwargs, "steps": config.run.steps, "adds_vote": adds_vote})
 }
 
 fn describe_keeper(code: &RewardCode) -> Value {

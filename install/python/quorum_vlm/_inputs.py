@@ -59,6 +59,8 @@ class InputStore:
     types: FieldTypes = field(default_factory=FieldTypes)
     # Whether the data has images that `datasets` decoded without their names.
     lacks_names: bool = False
+    # Whether a class of `datasets` stays an index, as TRL gives it to a reward function.
+    keeps_indices: bool = False
 
     @classmethod
     def beside(cls, output: PathLike) -> "InputStore":
@@ -149,25 +151,27 @@ class InputStore:
 
     def list_rows(self, table: Any, name: str) -> list[Row]:
         if isinstance(table, Mapping):
-            raise QuorumError(f"{name} is a dictionary; give a list of rows, or a data frame")
+            raise QuorumError(f"{name} is a dictionary; give a list of rows, a data frame, or one split of a data set")
         if not isinstance(table, Iterable) and not hasattr(table, "__getitem__"):
             raise QuorumError(f"{name} is of the type {type(table).__name__}; give a path, a list, or a data frame")
         if hasattr(type(table), "collect"):
             raise QuorumError(f"{name} is a lazy frame; call its collect() first")
-        features = {} if is_frame(table) else getattr(table, "features", None) or {}
+        features = {} if is_frame(table) or self.keeps_indices else getattr(table, "features", None) or {}
         rows = []
         for item in list_records(table) if is_frame(table) else table:
             cells = item if isinstance(item, Mapping) else {"image": item}
             rows.append({str(key): name_classes(self.save_cell(cells[key]), features.get(key)) for key in cells})
         if not rows:
             raise QuorumError(f"{name} has no rows; check the pattern or the filter that selected them")
-        if getattr(table, "features", {}) is None:
+        if getattr(table, "features", {}) is None and not self.keeps_indices:
             warn_of_class_indices(rows, name)
         return rows
 
     def save_cell(self, value: Any) -> Any:
-        if isinstance(value, list) and any(map(is_pil_image, value)):
+        if isinstance(value, list) and holds_pil_image(value):
             return [self.save_cell(item) for item in value]
+        if isinstance(value, dict) and holds_pil_image(value):
+            return {key: self.save_cell(item) for key, item in value.items()}
         return save_pil_image(value, self.make_folder() / "images") if is_pil_image(value) else to_plain(value)
 
     def save_choices(self, choices: Choices | None) -> PathLike | None:
@@ -211,6 +215,13 @@ class InputStore:
                 if not folder.exists():
                     raise
         return folder / name
+
+
+def holds_pil_image(value: object) -> bool:
+    """Looks into lists and dictionaries, such as the parts of a message."""
+    if isinstance(value, list | dict):
+        return any(map(holds_pil_image, value.values() if isinstance(value, dict) else value))
+    return is_pil_image(value)
 
 
 def warn_of_dropped_rows(earlier: list[set[str]], given: list[set[str]]) -> None:

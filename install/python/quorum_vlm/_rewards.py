@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from types import CodeType
 from typing import Any
 
 from ._inputs import InputStore
@@ -29,11 +30,17 @@ except (AttributeError, TypeError, ValueError) as error:
 
 
 def save_rewards(store: InputStore, output: Path, rewards: Rewards, weights: Sequence[float] | None) -> list[str]:
-    """Returns each reward as `--reward` takes it. The callables replace those of the last call for this `output`."""
+    """Returns each reward as `--reward` takes it. The callables replace those of the last call for this `output`.
+
+    Call this before the `store` saves the data, which the functions get as TRL would give it.
+    """
     listed = [rewards] if isinstance(rewards, str) or callable(rewards) else list(rewards)
     if weights is not None and len(weights) != len(listed):
         raise QuorumError(f"there are {len(listed)} rewards and {len(weights)} reward_weights; give one for each")
 
+    # Beside the vote, Quorum's own grader needs the names of classes.
+    names = [reward for reward in listed if isinstance(reward, str) and ".py" not in reward]
+    store.keeps_indices = bool(listed) and not names
     file = store.locate_table(output, "rewards.py")
     functions: dict[str, Callable[..., Any]] = {}
     specs = []
@@ -83,13 +90,35 @@ def format_loader(functions: dict[str, Callable[..., Any]]) -> str:
 
 
 def read_source(function: Any) -> str:
-    """The text of a callable, or else the strings in its code. The run learns from them how to call it."""
+    """The text of a callable and of its helpers. The run learns from it how to call the function."""
     inner = getattr(function, "func", function)
-    inner = inner if inspect.isroutine(inner) else type(inner).__call__
+    functions = [inner if inspect.isroutine(inner) else type(inner).__call__]
+    for caller in functions:
+        functions.extend(helper for helper in list_helpers(caller) if helper not in functions)
+    return "\n".join(map(read_own_source, functions))
+
+
+def list_helpers(function: Any) -> list[Any]:
+    """The functions that it wraps, and those of its own module that it names."""
+    code = getattr(function, "__code__", None)
+    if code is None:
+        return []
+    named = [function.__globals__.get(name) for name in list_names(code)]
+    own = [one for one in named if inspect.isfunction(one) and one.__module__ == function.__module__]
+    return own + [one for one in inspect.getclosurevars(function).nonlocals.values() if inspect.isfunction(one)]
+
+
+def list_names(code: CodeType) -> list[str]:
+    inner = [name for constant in code.co_consts if inspect.iscode(constant) for name in list_names(constant)]
+    return [*code.co_names, *inner]
+
+
+def read_own_source(function: Any) -> str:
+    """Its text, or else the strings in its code."""
     try:
-        return inspect.getsource(inner)
+        return inspect.getsource(function)
     except (OSError, TypeError):
-        return " ".join(f"[{text!r}]" for text in list_strings(getattr(inner, "__code__", None)))
+        return " ".join(f"[{text!r}]" for text in list_strings(getattr(function, "__code__", None)))
 
 
 def list_strings(constant: object) -> list[str]:

@@ -82,6 +82,7 @@ def train(
     run = Path(out).expanduser()
     store = InputStore.beside(run)
     schema_file = store.save_schema(schema)
+    reward = save_rewards(store, run, rewards, reward_weights)
     options = format_options(
         data=store.save_data(data, has_fields=schema is not None, run=run),
         model=expand_home(model),
@@ -93,7 +94,7 @@ def train(
         voter=store.save_sources(voters, "voters", run=run),
         known_labels=store.save_sources(known_labels, "known_labels", run=run),
         recipe=recipe,
-        reward=save_rewards(store, run, rewards, reward_weights),
+        reward=reward,
         learning_rate=learning_rate,
         epochs=epochs,
         steps=steps,
@@ -222,12 +223,13 @@ def plan(
     with tempfile.TemporaryDirectory() as scratch:
         output = Path(scratch) / "plan"
         store = InputStore.beside(output)
+        reward = save_rewards(store, output, rewards, reward_weights)
         options = format_options(
             data=store.save_data(data),
             model=expand_home(model),
             test=store.save_data(test),
             recipe=recipe,
-            reward=save_rewards(store, output, rewards, reward_weights),
+            reward=reward,
             learning_rate=learning_rate,
             epochs=epochs,
             steps=steps,

@@ -19,6 +19,8 @@ pub struct SavedAdapter {
     rank: usize,
     #[serde(rename = "lora_alpha")]
     alpha: f32,
+    #[serde(default)]
+    use_rslora: bool,
     #[serde(skip)]
     file: PathBuf,
 }
@@ -37,6 +39,13 @@ impl SavedAdapter {
         let path = dir.join(CONFIG);
         let parsed = std::fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?));
         let adapter: Self = parsed.map_err(|error| ModelError::io(&path, "read", error))?;
+        if adapter.use_rslora {
+            return Err(ModelError::key(
+                CONFIG,
+                "use_rslora",
+                "is set, which Quorum never does; merge this adapter with PEFT",
+            ));
+        }
         Ok(Self { file: dir.join(WEIGHTS), ..adapter })
     }
 

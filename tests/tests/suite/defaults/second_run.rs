@@ -161,6 +161,7 @@ fn a_run_goes_on_from_another_and_its_card_names_both() {
     assert_eq!(responses("run/eval-before.jsonl"), responses("first/eval-after.jsonl"));
     assert_ne!(responses("run/eval-before.jsonl"), responses("first/eval-before.jsonl"));
     lab.run(&line).expect(0, "this run is finished");
+    lab.run(&line.replace("/first ", "/first/checkpoints/step-000002 ")).expect(1, "began with another model");
 
     // The new run needs neither its old place nor the first run.
     let first_id = report(&lab.at("first"))["run_id"].as_str().unwrap().to_owned();
