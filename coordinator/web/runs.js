@@ -10,9 +10,12 @@
 
   function describeDifference(difference) {
     if (!difference) return 'no held-out rows in common';
-    const { gain, changes } = difference;
+    const { gain, reward, changes } = difference;
     if (!gain) return changes.changed + ' of ' + changes.compared + ' answers differ';
-    return (gain.change < 0 ? '' : '+') + points(gain.change) + ' [' + gain.interval.map(points).join(', ') + '] on ' + changes.compared + ' answers';
+    const { change, interval } = reward || gain;
+    const format = reward ? (score) => score.toFixed(3) : points;
+    const figure = (change < 0 ? '' : '+') + format(change) + ' [' + interval.map(format).join(', ') + ']';
+    return (reward ? 'reward ' : '') + figure + ' on ' + changes.compared + ' answers';
   }
 
   function listCells(run, index, name) {

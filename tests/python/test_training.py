@@ -78,6 +78,11 @@ def test_a_class_reaches_a_function_as_its_index():
     responses = read_responses()
     assert list(responses.reward) == list(responses.row % 2)
 
+    Path("run").rename("first")
+    quorum.train(rows, model="first", out="run")
+    responses = read_responses()
+    assert list(responses.reward) == list(responses.row % 2) != []
+
 
 def test_the_majority_adds_to_a_function():
     def brief(completions, **kwargs):

@@ -130,6 +130,11 @@ fn write_settings(trained: &TrainedModel, model: &Path, options: &RunOptions) ->
 
 /// Gives `options` the whole `model`, and the settings beside it.
 fn adopt(trained: &TrainedModel, model: PathBuf, options: &mut RunOptions) {
+    let given = list_given_keys(options.config.as_deref(), &options.request().set);
+    if trained.is_merged() && !given.contains("train.precision") {
+        // bf16 would round away what the adapters have learned.
+        options.set.push("train.precision=f32".to_owned());
+    }
     let settings = model.with_file_name(SETTINGS);
     if let TrainedModel::Run { dir, .. } = trained
         && settings.metadata().is_ok_and(|file| file.len() > 0)

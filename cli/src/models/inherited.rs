@@ -1,9 +1,11 @@
 //! The settings that a run takes over from the run that it goes on from.
 
 use crate::options::RunOptions;
-use crate::runs::stored::read_run;
-use quorum_core::config::{self, Precision, RunConfig, exported};
+use crate::runs::stored::{is_run, read_run};
+use anyhow::bail;
+use quorum_core::config::{self, RunConfig, exported};
 use quorum_core::reward::{RewardFunction, RewardSource};
+use quorum_preflight::prepare::file_of;
 use std::path::Path;
 
 /// These belong to one run, or to the machine that it ran on. A key that ends in a dot stands for its section.
@@ -26,7 +28,9 @@ const VOTE_KEYS: [&str; 2] = ["teacher.", "view.rotate_options"];
 /// of their own; the model still brings its prompt.
 pub(crate) fn inherit_settings(dir: &Path, model: &Path, options: &RunOptions) -> anyhow::Result<Option<String>> {
     let (history, mut config) = read_run(dir)?;
-    let given = config::list_given_keys(None, &options.request().set);
+    let overrides = options.request().set;
+    let given = config::list_given_keys(None, &overrides);
+    let wanted = config::examine(None, &overrides).config;
     let adds_voters = given.contains("teacher.voters") && !config.teacher.has_voters();
     if options.config.is_some() || given.contains("recipe") || given.contains("preset") || adds_voters {
         return Ok(None);
@@ -40,8 +44,13 @@ pub(crate) fn inherit_settings(dir: &Path, model: &Path, options: &RunOptions) -
     if given.contains("data.train") {
         dropped.push("data.train_labels");
     }
-    if given.contains("rollout.reward") && config.rollout.reward == RewardSource::Majority {
+    let leaves_vote = given.contains("rollout.reward") && wanted.rollout.reward != RewardSource::Majority;
+    if leaves_vote && config.rollout.reward == RewardSource::Majority {
         dropped.extend(VOTE_KEYS);
+    } else if given.contains("teacher.voters") {
+        dropped.push("teacher.weights");
+    } else if given.contains("data.train") && !is_same_file(&wanted.data.train, &config.data.train) {
+        refuse_stored_answers(dir, &config)?;
     }
     if given.contains("rollout.reward") && RewardFunction::find_majority_weight(&config).is_some() {
         // That reward has implied it.
@@ -49,10 +58,6 @@ pub(crate) fn inherit_settings(dir: &Path, model: &Path, options: &RunOptions) -
     }
     if given.contains("rollout.reward") && !given.contains("rollout.reward_functions") {
         dropped.extend(["rollout.reward_functions", "rollout.reward_kwargs"]);
-    }
-    if config.train.lora.rank > 0 {
-        // The adapters are merged, and bf16 would round away what they learned.
-        config.train.precision = Precision::F32;
     }
     let rows = history.meta.get("train_rows").and_then(|rows| rows.parse().ok()).unwrap_or(0);
     if let Some(epochs) = count_whole_epochs(&config, rows) {
@@ -65,6 +70,23 @@ pub(crate) fn inherit_settings(dir: &Path, model: &Path, options: &RunOptions) -
         remove_key(&mut table, key);
     }
     Ok(Some(toml::to_string(&table)?))
+}
+
+fn is_same_file(one: &str, other: &str) -> bool {
+    Path::new(one).canonicalize().ok() == Path::new(other).canonicalize().ok()
+}
+
+/// A file or a run that has voted holds answers to the old rows, and may know them only by their numbers.
+fn refuse_stored_answers(dir: &Path, config: &RunConfig) -> anyhow::Result<()> {
+    let mut paths = config.teacher.voters.iter().map(|voter| Path::new(file_of(voter)));
+    if let Some(path) = paths.find(|path| path.is_file() || is_run(path)) {
+        bail!(
+            "{} learned from {}, whose answers belong to that run's data; name the voters for the new data with --voter",
+            dir.display(),
+            path.display()
+        );
+    }
+    Ok(())
 }
 
 /// The number of epochs that gives the run's steps on its `rows`, if there is one.

@@ -52,6 +52,14 @@ impl TrainedModel {
         (is_adapter && is_ours()).then(|| Self::Adapter(path.to_owned()))
     }
 
+    /// Whether its whole model has LoRA adapters merged into it.
+    pub fn is_merged(&self) -> bool {
+        match self {
+            Self::Run { dir, .. } => read_run(dir).is_ok_and(|(_, config)| config.train.lora.rank > 0),
+            Self::Adapter(_) => true,
+        }
+    }
+
     /// Whether it is the model of this run. Without a step, any of the run's steps fits, since a run may be extended.
     pub fn is_result_of(&self, run: &LineageRun) -> anyhow::Result<bool> {
         Ok(match self {

@@ -16,18 +16,25 @@ pub(crate) fn format_run_table(compared: &RunsCompared) -> String {
     let titles = ["run", "steps", "outcome", "accuracy", "against the first"];
     let mut rows = vec![titles.map(str::to_owned)];
     for run in &compared.runs {
-        let describe = |shared: &Difference| Some(format!("{}, n = {}", shared.gain?, shared.changes.counts.compared));
         rows.push([
             run.run_dir.clone(),
             format!("{}/{}", run.committed, run.steps),
             run.outcome.heading(),
             format_accuracy(run),
-            run.against_first.as_ref().and_then(describe).unwrap_or_default(),
+            run.against_first.as_ref().and_then(format_difference).unwrap_or_default(),
         ]);
     }
     let mut out = String::new();
     write_table(&mut out, &[Column::Left(0), Column::Right(0), Column::Left(0), Column::Right(0)], 2, &rows);
     out
+}
+
+fn format_difference(difference: &Difference) -> Option<String> {
+    let figure = match difference.reward {
+        Some(reward) => format!("reward {reward}"),
+        None => difference.gain?.to_string(),
+    };
+    Some(format!("{figure}, n = {}", difference.changes.counts.compared))
 }
 
 fn format_accuracy(run: &ComparedRun) -> String {
@@ -70,16 +77,19 @@ fn describe_difference(first: &ComparedRun, second: &ComparedRun) -> String {
     let Some(gain) = difference.gain else {
         return format!("the rows that both runs have answered have no labels; {advice}");
     };
-    let verdict = match Level::from_gain(gain) {
+    let verdict = match Level::from_gain(difference.reward.map_or(gain, |reward| reward.gain)) {
         Level::Improved => format!("{} is better", second.run_dir),
         Level::Worse => format!("{} is better", first.run_dir),
         _ => "cannot tell which is better".to_owned(),
     };
+    let answers = count(difference.changes.counts.compared as u64, "answer");
+    if let Some(reward) = difference.reward {
+        return format!("{verdict}: on {answers} that both gave, the paired difference in reward is {reward}");
+    }
     let accuracy = difference.first_accuracy.unwrap_or_default();
     format!(
-        "{verdict}: on {} that both gave, {} has {:.1} % at step {}, and {} has {:.1} % at step {}; the paired \
+        "{verdict}: on {answers} that both gave, {} has {:.1} % at step {}, and {} has {:.1} % at step {}; the paired \
          difference is {gain} points",
-        count(difference.changes.counts.compared as u64, "answer"),
         first.run_dir,
         100.0 * accuracy,
         difference.first_step,

@@ -10,7 +10,7 @@ use quorum_store::findings::answers::{AnswerSet, AnsweredRows, ChangeSummary, Lo
 use quorum_store::record::shared::{share_settings, shorten_path};
 use quorum_store::rundir::START_MODEL;
 use quorum_votes::changes::{Changes, RowAnswer, measure_accuracy};
-use quorum_votes::evaluate::Gain;
+use quorum_votes::evaluate::{Gain, RewardGain};
 use quorum_votes::outcome::Outcome;
 use quorum_votes::reward_code::RewardCode;
 use serde::Serialize;
@@ -51,6 +51,8 @@ pub struct Difference {
     pub first_accuracy: Option<f64>,
     /// The paired difference in accuracy; `None` without labels.
     pub gain: Option<Gain>,
+    /// The paired difference in reward, if the same functions judge both runs.
+    pub reward: Option<RewardGain>,
     pub changes: ChangeSummary,
 }
 
@@ -111,11 +113,18 @@ impl Side {
         let other = first.source.load_answers(first_set)?;
         let test_digest = self.source.ledger.meta("data_test")?;
         let are_tests = set.origin == Origin::Test && first_set.origin == Origin::Test;
-        let before = if are_tests && test_digest.is_some() && test_digest == first.source.ledger.meta("data_test")? {
-            other.trained
-        } else {
-            renumber(&other, &own, config.data.template == first.source.inputs.config.data.template)
-        };
+        let mut before =
+            if are_tests && test_digest.is_some() && test_digest == first.source.ledger.meta("data_test")? {
+                other.trained
+            } else {
+                let first_data = &first.source.inputs.config.data;
+                let has_same_file = are_tests && config.data.test == first_data.test;
+                renumber(&other, &own, config.data.template != first_data.template, has_same_file)
+            };
+        if !have_same_functions(&self.source, &first.source) {
+            // Each run's rewards are on a scale of their own.
+            before.iter_mut().for_each(|answer| answer.reward = None);
+        }
         let changes = Changes::new(&config.vote.grader(), before, own.trained);
         Ok(PairedRuns { first_step: first_set.step, set, changes, rows: own.rows })
     }
@@ -143,6 +152,7 @@ impl Side {
                 first_step,
                 first_accuracy: measure_accuracy(changes.pairs.iter().map(|pair| &pair.before)),
                 gain: changes.measure_gain(),
+                reward: changes.measure_reward_gain(),
                 changes: rows.summarize(set, &changes),
             }),
         })
@@ -150,12 +160,14 @@ impl Side {
 }
 
 /// The trained answers of `from`, with the numbers that their rows have in `to`. Rows are recognised by what they show.
-/// Another template rewords every question, so a row's number then stands for its question.
-fn renumber(from: &LoadedAnswers, to: &LoadedAnswers, has_same_template: bool) -> Vec<RowAnswer> {
+/// Another template rewords every question, so a row's number then stands for its question, if its images or its file
+/// show that it is the same row.
+fn renumber(from: &LoadedAnswers, to: &LoadedAnswers, is_reworded: bool, has_same_file: bool) -> Vec<RowAnswer> {
     let identify = |rows: &AnsweredRows, answer: &RowAnswer| {
         let mut content = rows.find_content(answer);
         let question = content.question.take()?;
-        let question = if has_same_template { question } else { answer.row.to_string() };
+        let is_known_by_number = is_reworded && (has_same_file || !content.images.is_empty());
+        let question = if is_known_by_number { answer.row.to_string() } else { question };
         Some((answer.field.clone(), RowContent { question: Some(question), ..content }))
     };
     let mut numbers = HashMap::<_, VecDeque<u64>>::new();
@@ -182,6 +194,11 @@ fn make_comparable(source: &Source) -> RunConfig {
         }
     }
     config
+}
+
+fn have_same_functions(one: &Source, other: &Source) -> bool {
+    let [one, other] = [one, other].map(|source| make_comparable(source).rollout);
+    one.reward_functions == other.reward_functions && one.reward_kwargs == other.reward_kwargs
 }
 
 fn list_differing_settings(sources: &[Arc<Source>]) -> Vec<DifferingSetting> {

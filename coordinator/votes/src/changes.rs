@@ -1,7 +1,7 @@
 //! Pairs two models' answers to the same rows, and finds those that changed. Pure.
 
 use crate::comparison::differ;
-use crate::evaluate::{Gain, Graded, Texts, average};
+use crate::evaluate::{Gain, Graded, RewardGain, Texts, average};
 use quorum_core::answer::Grader;
 use quorum_core::vote::VoteRecord;
 use serde::{Deserialize, Serialize};
@@ -161,6 +161,14 @@ impl Changes {
     pub fn measure_gain(&self) -> Option<Gain> {
         let subtract = |pair: &AnswerPair| Some((pair.after.row, pair.after.score? - pair.before.score?));
         Gain::from_differences(&average_by_row(self.pairs.iter().filter_map(subtract)))
+    }
+
+    /// The paired change in reward; `None` unless reward functions decide which answer is better.
+    pub fn measure_reward_gain(&self) -> Option<RewardGain> {
+        let rewards =
+            Vec::from_iter(self.pairs.iter().filter_map(|pair| Some([pair.before.reward?, pair.after.reward?])));
+        let differences = Vec::from_iter(rewards.iter().map(|[before, after]| after - before));
+        (!rewards.is_empty()).then(|| RewardGain::measure(&rewards.concat(), &differences, true))
     }
 }
 

@@ -5,6 +5,7 @@ import inspect
 import keyword
 import os
 import sys
+import tomllib
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import CodeType
@@ -58,6 +59,16 @@ def save_rewards(store: InputStore, output: Path, rewards: Rewards, weights: Seq
     if weights is None:
         return specs
     return [spec if weight == 1 else f"{spec}={weight}" for spec, weight in zip(specs, weights, strict=True)]
+
+
+def inherits_only_functions(model: Path) -> bool:
+    """Whether `model` is a run, or a checkpoint of one, that learned from functions without the vote."""
+    run = model.parent.parent if model.parent.name == "checkpoints" else model
+    file = run / "config.resolved.toml"
+    if not file.is_file():
+        return False
+    rollout = tomllib.loads(file.read_text(encoding="utf-8"))["rollout"]
+    return rollout.get("reward") == "function" and all(".py" in spec for spec in rollout["reward_functions"])
 
 
 def choose_name(function: Any, taken: set[str]) -> str:

@@ -23,7 +23,7 @@ from ._inputs import (
     expand_home,
 )
 from ._options import Settings, format_options, format_settings
-from ._rewards import Rewards, save_rewards
+from ._rewards import Rewards, inherits_only_functions, save_rewards
 from ._steps import StepFollower, read_steps
 
 # The exit statuses of a plan that has mistakes, and of a probe that finds training hopeless.
@@ -83,6 +83,8 @@ def train(
     store = InputStore.beside(run)
     schema_file = store.save_schema(schema)
     reward = save_rewards(store, run, rewards, reward_weights)
+    if not reward and not recipe and not voters:
+        store.keeps_indices = inherits_only_functions(Path(model).expanduser())
     options = format_options(
         data=store.save_data(data, has_fields=schema is not None, run=run),
         model=expand_home(model),

@@ -26,6 +26,15 @@ pub struct RewardGain {
     pub decides: bool,
 }
 
+impl RewardGain {
+    /// From the `scores` of both models, and their paired `differences`.
+    pub(crate) fn measure(scores: &[f64], differences: &[f64], decides: bool) -> Self {
+        let [low, high] = find_range(scores);
+        let gain = Gain { change: average(differences), interval: interval(differences, [low - high, high - low]) };
+        Self { gain, decides }
+    }
+}
+
 impl fmt::Display for RewardMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [low, high] = self.greedy_interval;
@@ -67,11 +76,9 @@ impl Evaluation {
     pub(super) fn measure_reward_gain(&self, after: &Self) -> Option<RewardGain> {
         let decides = self.measure_rewards().and(after.measure_rewards())?.decides;
         let scores = [self, after].map(|evaluation| evaluation.measure_all(QuestionResults::greedy_reward));
-        let [low, high] = find_range(&scores.concat());
         let or_zero = |question: &QuestionResults| Some(question.greedy_reward().unwrap_or(0.0));
         let differences = Vec::from_iter(self.list_differences(after, or_zero).flatten());
-        let gain = Gain { change: average(&differences), interval: interval(&differences, [low - high, high - low]) };
-        Some(RewardGain { gain, decides })
+        Some(RewardGain::measure(&scores.concat(), &differences, decides))
     }
 }
 

@@ -197,3 +197,41 @@ fn an_exported_adapter_is_a_model() {
     fs::remove_dir_all(lab.at("cache")).unwrap();
     lab.run_apart("ask --model @adapter Which?").expect(1, "base_model_name_or_path");
 }
+
+#[test]
+fn rewards_are_compared_only_if_the_same_functions_gave_them() {
+    let lab = Lab::new();
+    for (file, score) in [("one.py", 1), ("five.py", 5)] {
+        let code =
+            format!("def score(completions, **_):\n    return [{score} * len(str(one)) for one in completions]\n");
+        fs::write(lab.at(file), code).unwrap();
+    }
+    for (run, file) in [("a", "one.py"), ("b", "one.py"), ("c", "five.py")] {
+        let functions = format!("rollout.reward_functions=@{file}:score");
+        let frozen = ["run.steps=1", "eval.questions=8", "eval.samples=1", "optim.learning_rate=1e-12"];
+        lab.train_as(run, &[&frozen[..], &["rollout.reward=function", &functions]].concat()).expect(0, "");
+    }
+    lab.run("compare @a @b").expect(0, "+0.000 [");
+    let said = lab.run("compare @a @c --json").expect(0, "\"reward\": null");
+    assert!(said.contains("\"changed\": 0,"), "{said}");
+}
+
+#[test]
+fn a_file_of_answers_does_not_vote_on_the_data_of_the_next_run() {
+    let lab = Lab::new();
+    copy_model(&lab.at("base"));
+    lab.write_questions("rows.jsonl", 8, |_| Some(json!({})));
+    lab.write_questions("more.jsonl", 6, |_| Some(json!({})));
+    let answers = String::from_iter((0..8).map(|row| format!("{row},{row}\n")));
+    fs::write(lab.at("answers.csv"), format!("row,answer\n{answers}")).unwrap();
+    let short = format!("--steps 1 --set forgetting.check=false --set rollout.prompts_per_step=2 {PORTS}");
+    let voters = "--voter @answers.csv --voter-weight answers=1";
+    lab.run(&format!("train @rows.jsonl --model @base {voters} --out @first {short}")).expect(0, "");
+
+    for reward in ["", "--reward majority"] {
+        let line = format!("train @more.jsonl --model @first {reward} --out @run {PORTS}");
+        lab.run(&line).expect(1, "whose answers belong to that run's data");
+    }
+    fs::rename(lab.at("answers.csv"), lab.at("new.csv")).unwrap();
+    lab.run(&format!("train @rows.jsonl --model @first --voter @new.csv --out @run {PORTS}")).expect(0, "");
+}
