@@ -20,7 +20,7 @@ use table::{GROUPS, JOBS, is_common, split_names};
 /// Ends the short top-level help.
 const MORE_HELP: &str = "\
 Run `quorum COMMAND -h` for a command's main options, and `quorum --help` for
-all commands.";
+all commands, such as eval, compare, ask and view.";
 /// Ends the long one.
 const OVERVIEW: &str = "\
 Run `quorum COMMAND --help` for a command's options. With options but no

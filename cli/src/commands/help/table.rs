@@ -28,11 +28,7 @@ pub const JOBS: [Job; 7] = [
         example: Some(TRAIN_EXAMPLE),
     },
     Job { heading: "Watch a run", commands: "status view report ledger", example: None },
-    Job {
-        heading: "Measure a model",
-        commands: "eval compare answer ask",
-        example: Some("eval runs/mine --test test.jsonl"),
-    },
+    Job { heading: "Measure a model", commands: "eval compare answer ask", example: None },
     Job { heading: "Set up GPUs and clusters", commands: "doctor certs chaos", example: None },
     Job { heading: "Label images and documents", commands: "label review", example: Some(LABEL_EXAMPLE) },
     Job { heading: "Prepare data and settings", commands: "samples data config import completions", example: None },

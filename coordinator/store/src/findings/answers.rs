@@ -65,7 +65,7 @@ pub struct LoadedAnswers<'a> {
 
 impl<'a> AnswerReader<'a> {
     /// The run's sets of answers, given the steps with a finished test or check for drift. The most telling comes
-    /// first: held-out rows before training rows, and `main_step` before the newest.
+    /// first: held-out rows before training rows, and among them `main_step` before the newest.
     pub fn list(&self, tested: &[u64], checked: &[u64], main_step: Option<u64>) -> Result<Vec<AnswerSet>, LedgerError> {
         let mut sets = Vec::from_iter(tested.iter().map(|&step| AnswerSet { origin: Origin::Test, step }));
         sets.extend(checked.iter().map(|&step| AnswerSet { origin: Origin::Drift, step }));
@@ -76,7 +76,9 @@ impl<'a> AnswerReader<'a> {
             }
         }
         sets.sort_by_key(|&AnswerSet { origin, step }| {
-            (step == 0, origin == Origin::Drift, Some(step) != main_step, Reverse(step), origin)
+            // A run that has drifted stands for an earlier step, and its last check shows what went wrong.
+            let is_main = origin != Origin::Drift && Some(step) == main_step;
+            (step == 0, origin == Origin::Drift, !is_main, Reverse(step), origin)
         });
         Ok(sets)
     }

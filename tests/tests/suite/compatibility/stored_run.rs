@@ -36,6 +36,11 @@ fn copy_of(run: &str, scratch: &Path) -> PathBuf {
     dir
 }
 
+/// The lines of `routes.txt`, without the page's own scripts, which no other program asks for.
+fn list_routes() -> Vec<String> {
+    read_interface("routes.txt").lines().filter(|line| !line.ends_with("text/javascript")).map(str::to_owned).collect()
+}
+
 /// Requests the route of a line of `routes.txt`.
 fn assert_served(address: &str, line: &str) {
     let (route, expected) = line.split_once(' ').expect("a route and its media type");
@@ -61,7 +66,7 @@ fn routes_are_kept() {
     let waiting = Cluster::resume(&run_in(scratch.path()), 0);
     let endpoints: Value = waiting
         .wait_for("its address", LIMIT, |dir| serde_json::from_slice(&fs::read(dir.join("endpoints.json")).ok()?).ok());
-    read_interface("routes.txt").lines().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
+    list_routes().iter().for_each(|line| assert_served(endpoints["http"].as_str().unwrap(), line));
 }
 
 #[test]
@@ -71,9 +76,7 @@ fn it_is_viewed_and_exported_as_it_was_left() {
     let view = Cluster::spawn(&dir, coordinator(&["view", "--http=127.0.0.1:0"]).args([&dir, &dir]));
     let address = view
         .wait_for("its address", LIMIT, |_| Some(view.log().split_once("http://")?.1.split_once('/')?.0.to_owned()));
-    for line in
-        read_interface("routes.txt").lines().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route)))
-    {
+    for line in list_routes().iter().filter(|line| !LIVE_ONLY.iter().any(|route| line.starts_with(route))) {
         assert_served(&address, line);
     }
     assert_served(&address, "/api/v1/runs/1/run application/json run_id");

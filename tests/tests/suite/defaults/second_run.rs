@@ -161,7 +161,7 @@ fn a_run_goes_on_from_another_and_its_card_names_both() {
     assert_eq!(responses("run/eval-before.jsonl"), responses("first/eval-after.jsonl"));
     assert_ne!(responses("run/eval-before.jsonl"), responses("first/eval-before.jsonl"));
     lab.run(&line).expect(0, "this run is finished");
-    lab.run(&line.replace("/first ", "/first/checkpoints/step-000002 ")).expect(1, "began with another model");
+    lab.run(&line.replace("@first ", "@first/checkpoints/step-000002 ")).expect(1, "began with another model");
 
     // The new run needs neither its old place nor the first run.
     let first_id = report(&lab.at("first"))["run_id"].as_str().unwrap().to_owned();
@@ -207,7 +207,7 @@ fn rewards_are_compared_only_if_the_same_functions_gave_them() {
         fs::write(lab.at(file), code).unwrap();
     }
     for (run, file) in [("a", "one.py"), ("b", "one.py"), ("c", "five.py")] {
-        let functions = format!("rollout.reward_functions=@{file}:score");
+        let functions = format!("rollout.reward_functions=['@{file}:score']");
         let frozen = ["run.steps=1", "eval.questions=8", "eval.samples=1", "optim.learning_rate=1e-12"];
         lab.train_as(run, &[&frozen[..], &["rollout.reward=function", &functions]].concat()).expect(0, "");
     }
