@@ -12,6 +12,9 @@ pub const GPU_LOGITS: usize = 1 << 27;
 pub const TORCH_ROWS: usize = 2048;
 /// The share of a GPU that a colocated vLLM server gets. The rest is for what the idle learner keeps there.
 pub const SERVER_SHARE: f64 = 0.8;
+/// The most responses that a server is asked for at once, which is twice as many as it computes together. vLLM keeps a
+/// copy of the pixels for each, even while it waits.
+pub const SERVER_RESPONSES: usize = 2048;
 /// GPU memory of a server besides its weights and its cache, including its CUDA graphs. A sleeping server keeps it.
 const SERVER_OVERHEAD: u64 = 3 << 30;
 /// Above this many trainable parameters, a device holds only one version: the policy or its reference, not both.

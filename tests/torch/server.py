@@ -1,4 +1,4 @@
-"""A stand-in for vLLM on a GPU that samples with transformers: server.py serve MODEL --port N …
+"""A stand-in for vLLM on a GPU that samples with transformers: server.py serve MODEL --uds PATH …
 
 It sleeps as vLLM's source has it: only with --enable-sleep-mode is memory freed, and level 2 loses the weights. Where
 vLLM would hang or crash on a request while asleep, it refuses and notes a violation. Events go to --events.
@@ -12,6 +12,7 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import ThreadingUnixStreamServer
 from urllib.request import urlopen
 
 import torch
@@ -23,12 +24,13 @@ from transformers import (
     AutoProcessor,
 )
 
-parser = argparse.ArgumentParser()
-for argument in ("verb", "model", "--port", "--events"):
+parser = argparse.ArgumentParser(allow_abbrev=False)
+for argument in ("verb", "model", "--port", "--uds", "--events"):
     parser.add_argument(argument)
 parser.add_argument("--mm-processor-kwargs", type=json.loads, default={})
 parser.add_argument("--enable-sleep-mode", action="store_true")
 parser.add_argument("--faulty-reload", action="store_true", help="a reload doubles the weights")
+parser.add_argument("--stale", action="store_true", help="it keeps its first weights")
 parser.add_argument("--swap-after", type=int, default=1 << 30, help="images after which it sees other ones")
 args, _ = parser.parse_known_args()
 
@@ -58,7 +60,7 @@ class Engine:
                 return {"is_sleeping": self.asleep}
             case "/sleep" if not self.asleep:
                 self.asleep = True
-                for weight in self.model.parameters() if query == "level=2" else []:
+                for weight in self.model.parameters() if query == "level=2" and not args.stale else []:
                     weight.normal_()
                 note("sleep", level=query)
             case "/wake_up" if self.asleep:
@@ -69,6 +71,10 @@ class Engine:
             case _ if self.asleep:
                 note("violation", path=path)
                 return None
+            case "/v1/load_lora_adapter" if args.stale:
+                pass
+            case "/collective_rpc" if args.stale and hasattr(self, "base"):
+                pass
             case "/v1/load_lora_adapter":
                 config = json.loads(Path(body["lora_path"], "adapter_config.json").read_text())
                 tensors = load_file(Path(body["lora_path"], "adapter_model.safetensors"))
@@ -123,11 +129,13 @@ class Engine:
 
 
 class Handler(BaseHTTPRequestHandler):
+    lock = threading.Lock()
+
     def do_POST(self):
         path, _, query = self.path.partition("?")
         body = json.loads(self.rfile.read(int(self.headers.get("content-length", 0))) or "{}")
-        with lock:
-            answer = engine.answer(path, query, body)
+        with self.lock:
+            answer = self.engine.answer(path, query, body)
         self.send_response(503 if answer is None else 200)
         self.end_headers()
         self.wfile.write(json.dumps(answer).encode())
@@ -138,6 +146,14 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-torch.set_num_threads(1)
-engine, lock = Engine(), threading.Lock()
-ThreadingHTTPServer(("127.0.0.1", int(args.port)), Handler).serve_forever()
+def serve(engine):
+    torch.set_num_threads(1)
+    Handler.engine = engine
+    if args.uds:
+        ThreadingUnixStreamServer.request_queue_size = 1024
+        ThreadingUnixStreamServer(args.uds, Handler).serve_forever()
+    ThreadingHTTPServer(("127.0.0.1", int(args.port)), Handler).serve_forever()
+
+
+if __name__ == "__main__":
+    serve(Engine())

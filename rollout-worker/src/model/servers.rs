@@ -10,6 +10,7 @@ use crate::sampler::{
 use quorum_cluster::gpus::MODEL_PLACEHOLDER;
 use quorum_cluster::member::Session;
 use quorum_core::reward::RewardSource;
+use quorum_core::seed::Stream;
 use quorum_core::{RunConfig, footprint};
 use quorum_model::Partition;
 use std::sync::Arc;
@@ -72,7 +73,10 @@ impl Model {
         };
 
         let model_dir = start_files.as_ref().map(|files| files.copy.dir().to_owned());
-        let needs = Needs { model_dir, ..self.list_needs(&session.config, options, &parts) };
+        // A worker that is started again has the same name, and perhaps the same coordinator.
+        let origin = [session.config.run.seed, session.reply.epoch, std::process::id().into()];
+        let seed = Stream::named(&options.caller_id(), &origin).bits(0);
+        let needs = Needs { model_dir, seed, ..self.list_needs(&session.config, options, &parts) };
         let start_error = |source| WorkerError::Start { what: "the engine's server", source };
         let mut servers = Vec::new();
         for index in indices {
@@ -81,8 +85,7 @@ impl Model {
                 Some(command) => Some(Program::start(kind, command, index, url, &needs).await.map_err(start_error)?),
                 None => None,
             };
-            let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
-            let server = Server::new(kind, url, key.as_deref(), adapters);
+            let server = Server::new(kind, url, program.as_ref(), adapters);
             let server = Served::new(server, program, way.clone(), model.clone(), parts.clone());
             let server = server.with_files(frozen.clone(), versions.clone()).started_from(start_files.clone());
             servers.push(Arc::new(server.colocated(needs.colocated)));
@@ -160,7 +163,7 @@ impl Model {
             colocated: config.cluster.colocate,
             sequences: max_sequences(config),
             context: Some(context),
-            model_dir: None,
+            ..Needs::default()
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::options::host;
 use anyhow::Context;
 use std::collections::HashMap;
 use std::fs::{self, DirBuilder, File};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -47,7 +47,8 @@ struct CopiesState {
     next_number: u64,
 }
 
-/// This worker's private directory, unique even if the parent directory is shared.
+/// This worker's private directory. It has the first free number, so that the next run's model gets the same path, by
+/// which vLLM finds what it has compiled.
 struct WorkerDir {
     dir: PathBuf,
     _lock: File,
@@ -57,7 +58,7 @@ impl WorkerDir {
     fn create(root: &Path) -> std::io::Result<Self> {
         fs::create_dir_all(root)?;
         remove_abandoned(root);
-        let name = |n: u32| root.join(format!("{DIR_PREFIX}{}-{}-{n}", host(), std::process::id()));
+        let name = |n: u32| root.join(format!("{DIR_PREFIX}{}-{n}", host()));
         // A server under another account reads the copies through an `--engine-dir` that has the setgid bit.
         let is_shared = root != std::env::temp_dir() && root.metadata()?.permissions().mode() & 0o2000 != 0;
         let mode = if is_shared { 0o750 } else { 0o700 };
@@ -69,8 +70,11 @@ impl WorkerDir {
                 Err(e) => return Err(e),
             }
         };
-        let lock = File::create(dir.join(LOCK_FILE))?;
+        // A free lock under its final name would look abandoned.
+        let draft = dir.join("draft");
+        let lock = File::create(&draft)?;
         lock.lock()?;
+        fs::rename(draft, dir.join(LOCK_FILE))?;
         Ok(Self { dir, _lock: lock })
     }
 }
@@ -130,8 +134,9 @@ fn remove_abandoned(root: &Path) {
         if !entry.file_name().to_string_lossy().starts_with(DIR_PREFIX) {
             continue;
         }
-        let is_abandoned = File::open(entry.path().join(LOCK_FILE)).is_ok_and(|lock| lock.try_lock().is_ok());
-        if is_abandoned {
+        let Ok(lock) = File::open(entry.path().join(LOCK_FILE)) else { continue };
+        // If the lock has lost its name, another worker has removed the directory, and may have taken its place.
+        if lock.try_lock().is_ok() && lock.metadata().is_ok_and(|file| file.nlink() > 0) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
@@ -140,6 +145,14 @@ fn remove_abandoned(root: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_next_worker_gives_a_model_the_same_path() {
+        let root = tempfile::tempdir().unwrap();
+        let locate = || Copies::new(root.path()).get_or_write("a", |_| Ok(())).unwrap().dir().to_owned();
+        let expected = root.path().join(format!("{DIR_PREFIX}{}-0/0/a", host()));
+        assert_eq!([locate(), locate()], [expected.clone(), expected]);
+    }
 
     #[test]
     fn servers_share_a_copy_that_goes_with_the_last_of_them() {

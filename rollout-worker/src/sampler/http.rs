@@ -6,6 +6,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde_json::Value;
+use std::path::PathBuf;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,9 +34,12 @@ pub struct Http {
 }
 
 impl Http {
-    /// `base` is `http://HOST:PORT`; `key` is sent as a bearer token.
-    pub fn new(base: &str, key: Option<&str>) -> Self {
-        let client = quorum_cluster::http::plain_client().no_proxy().redirect(Policy::none());
+    /// `base` is `http://HOST:PORT`, and only names a server that has a `socket`. `key` is sent as a bearer token.
+    pub fn new(base: &str, socket: Option<PathBuf>, key: Option<&str>) -> Self {
+        let mut client = quorum_cluster::http::plain_client().no_proxy().redirect(Policy::none());
+        if let Some(socket) = socket {
+            client = client.unix_socket(socket);
+        }
         let client = client.connect_timeout(CONNECT_TIMEOUT).build();
         Self { client, base: base.trim_end_matches('/').into(), key: key.map(str::to_owned) }
     }

@@ -4,7 +4,7 @@ use super::dialect::ServerKind;
 use super::vllm;
 use quorum_cluster::gpus::{MODEL_PLACEHOLDER, fill_in_index};
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The run's settings that a server must be launched with.
 #[derive(Debug, Default)]
@@ -29,6 +29,8 @@ pub struct Needs {
     pub context: Option<ContextLength>,
     /// The directory that `{model}` stands for.
     pub model_dir: Option<PathBuf>,
+    /// The seeds of the worker's servers derive from this.
+    pub seed: u64,
 }
 
 /// The context length of a server.
@@ -53,26 +55,62 @@ impl Needs {
     }
 }
 
-/// The command with its placeholders filled in; `vllm serve`, `sglang serve` and `sglang.launch_server` get what
-/// deploy/README.md asks for and the command leaves out.
-pub(super) fn complete_command(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
+/// Whether it runs `vllm serve`, `sglang serve` or `sglang.launch_server`, and so takes further flags.
+fn is_plain(command: &str) -> bool {
+    command.split_whitespace().any(|word| matches!(word, "serve" | "sglang.launch_server"))
+}
+
+/// Its words. Flags are written with dashes or underscores, with or without an equals sign.
+fn list_words(command: &str) -> Vec<String> {
+    command.split_whitespace().map(|word| word.split('=').next().unwrap_or(word).replace('_', "-")).collect()
+}
+
+/// Whether the command starts vLLM, and leaves these flags to Quorum.
+fn leaves_open(kind: ServerKind, command: &str, flags: &[&str]) -> bool {
+    let is_given = |word: &String| word == "--config" || flags.contains(&word.as_str());
+    kind == ServerKind::Vllm && is_plain(command) && !list_words(command).iter().any(is_given)
+}
+
+/// vLLM would begin with the same seed each time. SGLang draws its own.
+pub(super) fn takes_seed(kind: ServerKind, command: &str) -> bool {
+    leaves_open(kind, command, &["--seed"])
+}
+
+/// Whether the server can listen on a Unix socket instead of the port of `url`. SGLang cannot.
+pub(super) fn takes_socket(kind: ServerKind, command: &str, url: &str) -> bool {
+    let is_local = ["http://127.", "http://localhost", "http://[::1]"].iter().any(|start| url.starts_with(start));
+    is_local && !command.contains("{port}") && leaves_open(kind, command, &["--host", "--port", "--uds"])
+}
+
+/// The command with its placeholders filled in. A plain one gets what deploy/README.md asks for and the command leaves
+/// out.
+pub(super) fn complete_command(
+    kind: ServerKind,
+    command: &str,
+    n: usize,
+    url: &str,
+    socket: Option<&Path>,
+    needs: &Needs,
+) -> String {
     let address = url.trim_start_matches("http://");
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "80"));
     let mut command = fill_in_index(command, n).replace("{port}", port);
     if let Some(dir) = &needs.model_dir {
         command = command.replace(MODEL_PLACEHOLDER, &quorum_core::shell::path(dir));
     }
-    if !command.split_whitespace().any(|word| matches!(word, "serve" | "sglang.launch_server")) {
+    if !is_plain(&command) {
         return command;
     }
 
-    // Flags are written with dashes or underscores, with or without an equals sign.
-    let given = command.replace('_', "-");
-    let given: Vec<&str> = given.split_whitespace().map(|word| word.split('=').next().unwrap_or(word)).collect();
+    let given = list_words(&command);
+    let given = Vec::from_iter(given.iter().map(String::as_str));
     let on_cpu =
         command.contains("VLLM_TARGET_DEVICE=cpu") || std::env::var("VLLM_TARGET_DEVICE").is_ok_and(|d| d == "cpu");
 
-    let mut flags = vec![("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())];
+    let mut flags = match socket {
+        Some(socket) => vec![("--uds", quorum_core::shell::path(socket).to_string())],
+        None => vec![("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())],
+    };
     flags.extend(kind.dialect().flags(needs));
     if kind == ServerKind::Vllm {
         flags.extend(vllm::choose_context_flag(needs, &given));
@@ -91,6 +129,23 @@ pub(super) fn complete_command(kind: ServerKind, command: &str, n: usize, url: &
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn complete_command(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
+        super::complete_command(kind, command, n, url, None, needs)
+    }
+
+    #[test]
+    fn only_a_local_vllm_whose_command_names_no_address_gets_a_socket() {
+        const LOCAL: &str = "http://127.0.0.1:8000";
+        assert!(takes_socket(ServerKind::Vllm, "vllm serve d", LOCAL));
+        assert!(!takes_socket(ServerKind::Vllm, "vllm serve d", "http://other:8000"));
+        assert!(!takes_socket(ServerKind::Sglang, "sglang serve d", LOCAL));
+        for own in ["./mine.sh", "vllm serve d --port=1", "podman run -p {port} vllm serve d", "vllm serve --config c"]
+        {
+            assert!(!takes_socket(ServerKind::Vllm, own, LOCAL), "{own}");
+        }
+        assert!(!takes_seed(ServerKind::Vllm, "vllm serve d --seed=1"));
+    }
 
     #[test]
     fn what_vllm_needs_is_added_unless_it_is_said() {

@@ -1,12 +1,17 @@
 //! An inference server that the worker launches (`--engine-launch`), restarts if it exits, and stops at the end.
 
 use super::dialect::ServerKind;
-use super::needs::{Needs, complete_command};
+use super::needs::{Needs, complete_command, takes_seed, takes_socket};
 use quorum_cluster::process::Child;
+use quorum_core::seed::Stream;
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::time::Instant;
 
 /// The environment variable with the server's API key.
@@ -15,6 +20,8 @@ const KEY_VARIABLE: &str = "QUORUM_ENGINE_KEY";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a previous server may take to release the address.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// vLLM's seed must fit a signed 32-bit number.
+const SEEDS: u64 = 1 << 31;
 /// Launches allowed without a completed batch in between.
 const MAX_STARTS: u32 = 3;
 
@@ -38,6 +45,11 @@ struct Launch {
     key: String,
     /// As [`Needs::partial_updates`].
     partial_updates: bool,
+    /// The private folder of its Unix socket, unless it listens on a port. vLLM's key does not guard its weights.
+    socket_dir: Option<TempDir>,
+    /// With the number of earlier `launches`, these give its seed, if it takes one.
+    seed_parts: Option<[u64; 2]>,
+    launches: AtomicU64,
 }
 
 struct ProcessState {
@@ -76,19 +88,25 @@ impl ProcessState {
 }
 
 impl Program {
-    /// Starts `command` as server number `n`, once the address of `url` is free.
+    /// Starts `command` as server number `n`, on a Unix socket, or else once the address of `url` is free.
     ///
     /// # Errors
     /// It cannot be started, or the address stays in use.
     pub async fn start(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> std::io::Result<Self> {
-        let command = complete_command(kind, command, n, url, needs);
-        wait_until_free(url).await?;
+        let socket_dir = takes_socket(kind, command, url).then(create_socket_dir).transpose()?;
+        if socket_dir.is_none() {
+            wait_until_free(url).await?;
+        }
+        let seed_parts = takes_seed(kind, command).then_some([needs.seed, n as u64]);
+        let socket = socket_dir.as_ref().map(locate_socket);
+        let command = complete_command(kind, command, n, url, socket.as_deref(), needs);
 
         let key = match Self::given_key() {
             Some(key) => key,
             None => random_key()?,
         };
-        let launch = Launch { command, key, partial_updates: needs.partial_updates };
+        let partial_updates = needs.partial_updates;
+        let launch = Launch { command, key, partial_updates, socket_dir, seed_parts, launches: AtomicU64::new(0) };
         let child = if needs.colocated { None } else { Some(launch.spawn()?) };
         let state = ProcessState::new(child, 1);
         Ok(Self { launch, state: Mutex::new(state) })
@@ -102,6 +120,11 @@ impl Program {
     /// The key that it was started with: the given one, or a random one.
     pub fn key(&self) -> &str {
         &self.launch.key
+    }
+
+    /// The Unix socket on which it listens, if any.
+    pub(super) fn socket(&self) -> Option<PathBuf> {
+        self.launch.socket_dir.as_ref().map(locate_socket)
     }
 
     fn state(&self) -> MutexGuard<'_, ProcessState> {
@@ -191,6 +214,14 @@ impl Drop for Program {
     }
 }
 
+fn create_socket_dir() -> std::io::Result<TempDir> {
+    tempfile::Builder::new().prefix("quorum-").permissions(std::fs::Permissions::from_mode(0o700)).tempdir()
+}
+
+fn locate_socket(dir: &TempDir) -> PathBuf {
+    dir.path().join("socket")
+}
+
 /// Waits until nothing listens at `url`.
 async fn wait_until_free(url: &str) -> std::io::Result<()> {
     let address = url.trim_start_matches("http://");
@@ -226,11 +257,22 @@ fn random_key() -> std::io::Result<String> {
 
 impl Launch {
     fn spawn(&self) -> std::io::Result<Child> {
-        let Self { command, key, partial_updates } = self;
+        let Self { key, partial_updates, .. } = self;
+        let mut command = self.command.clone();
+        if let Some([seed, server]) = self.seed_parts {
+            let launch = self.launches.fetch_add(1, Ordering::Relaxed);
+            command += &format!(" --seed {}", Stream::named("server", &[seed, server]).below(SEEDS, launch));
+        }
+        if let Some(dir) = &self.socket_dir {
+            // vLLM does not replace the socket of a server that has crashed.
+            let _ = std::fs::remove_file(locate_socket(dir));
+        }
+
         let mut shell = Command::new("sh");
-        shell.args(["-c", SUPERVISOR_SCRIPT, "engine", command]).stdin(Stdio::piped()).stdout(std::io::stderr());
+        shell.args(["-c", SUPERVISOR_SCRIPT, "engine", &command]).stdin(Stdio::piped()).stdout(std::io::stderr());
         shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
-        shell.env("VLLM_NO_USAGE_STATS", "1");
+        // The front end in Rust lacks some of the routes.
+        shell.envs([("VLLM_NO_USAGE_STATS", "1"), ("VLLM_USE_RUST_FRONTEND", "0")]);
         if *partial_updates {
             // By default, vLLM refuses an update that lacks some of the model's tensors.
             shell.env("VLLM_RELOAD_MODE", "layerwise");
@@ -303,6 +345,41 @@ mod tests {
         let (next_key, variables) = read_environment(&Needs { partial_updates: true, ..Needs::default() }).await;
         assert_ne!(next_key, key);
         assert!(variables.contains(&layerwise));
+    }
+
+    /// The arguments of a vLLM that ends at once, and whose file `started` gets a line each time.
+    async fn list_launches(seed: u64, server: usize) -> [Vec<String>; 2] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("started");
+        let command = format!("echo >> {} serve", file.display());
+        let needs = Needs { seed, ..Needs::default() };
+        let program = Program::start(ServerKind::Vllm, &command, server, "http://127.0.0.1:1", &needs).await.unwrap();
+        let socket = program.socket().unwrap();
+        assert_eq!(socket.parent().unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        std::fs::write(&socket, "").unwrap();
+        program.answered();
+        let read = || {
+            let _ = program.tend();
+            let text = std::fs::read_to_string(&file).ok()?;
+            let words = |line: &str| line.split_whitespace().map(str::to_owned).collect();
+            Vec::from_iter(text.lines().map(words)).try_into().ok()
+        };
+        let launches: [Vec<String>; 2] = quorum_cluster::process::poll_for(Duration::from_secs(60), read).unwrap();
+        assert_eq!(launches[0][..3], ["serve", "--uds", socket.to_str().unwrap()]);
+        assert!(!socket.exists(), "the first server's socket is in the way");
+        launches
+    }
+
+    #[tokio::test]
+    async fn vllm_gets_a_private_socket_and_another_seed_for_each_run_server_and_start() {
+        let mut seeds = std::collections::BTreeSet::new();
+        for (seed, server) in [(0, 0), (0, 1), (1, 0), (0, 0)] {
+            for arguments in list_launches(seed, server).await {
+                assert_eq!(arguments[arguments.len() - 2], "--seed");
+                seeds.insert(arguments.last().unwrap().clone());
+            }
+        }
+        assert_eq!(seeds.len(), 6);
     }
 
     #[tokio::test]

@@ -201,3 +201,47 @@ fn each_copy_has_a_place_of_its_own_and_outlasts_the_making_of_another() {
     assert_eq!(copies[1].get_or_write("a", |_| panic!("it is there")).unwrap().dir(), a.dir());
     assert!(Copies::new("/proc".as_ref()).get_or_write("a", |_| Ok(())).is_err());
 }
+
+#[tokio::test]
+async fn a_server_is_asked_for_a_limited_number_of_responses_at_once() {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    static RUNNING: AtomicUsize = AtomicUsize::new(0);
+    static MOST: AtomicUsize = AtomicUsize::new(0);
+    const RESPONSES: usize = quorum_core::footprint::SERVER_RESPONSES / 2;
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = Server::new(Vllm, &format!("http://{}", listener.local_addr().unwrap()), None, true);
+    let app = axum::Router::new().fallback(|body: String| async move {
+        let request: Value = serde_json::from_str(&body).unwrap_or_default();
+        if request["sampling_params"]["n"] == RESPONSES {
+            MOST.fetch_max(RUNNING.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            while MOST.load(Ordering::SeqCst) < 2 {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+            RUNNING.fetch_sub(1, Ordering::SeqCst);
+        }
+        axum::Json(json!({"choices": []}))
+    });
+    tokio::spawn(async move { axum::serve(listener, app).await });
+
+    let model = model();
+    let mut config = RunConfig::default();
+    config.train.lora.rank = 2;
+    let parts = Partition::from_config(&model.config, &model.layout, &config.train).unwrap();
+    let weights = version(0, parts.fresh_adapters(0));
+    let root = tempfile::tempdir().unwrap();
+    let way = Way::Files(Arc::new(Copies::new(root.path())));
+    let sampler = Sampler::Served(Arc::new(Served::new(server, None, way, model, parts)));
+    let ask = move || {
+        let prompt = EncodedPrompt { ids: vec![1], positions: Default::default(), next_position: 1, images: vec![] };
+        let make_group = |_| {
+            let mut group = sample_request(&prompt, 1);
+            group.request.samples = group.request.samples.repeat(RESPONSES);
+            group
+        };
+        sampler.generate(&weights, (0..5).map(make_group).collect(), &|| false).is_ok()
+    };
+    assert!(!tokio::task::spawn_blocking(ask).await.unwrap(), "the first empty answer ends it");
+    assert_eq!(MOST.load(Ordering::SeqCst), 2);
+}

@@ -14,6 +14,7 @@ use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
 use quorum_cluster::weights::PolicyVersion;
+use quorum_core::footprint::SERVER_RESPONSES;
 use quorum_engine::EngineError;
 use quorum_model::{Checkpoint, Partition};
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, Semaphore, watch};
 use tokio::time::Instant;
 
 /// How long to retry an unresponsive server, which may be starting.
@@ -68,6 +69,8 @@ pub struct Served {
     /// Held while waiting for `loaded`. Otherwise a writer queued behind another with the same version would wait for
     /// all its responses.
     claim_queue: tokio::sync::Mutex<()>,
+    /// A permit for each response that the server may be asked for now.
+    free_responses: Semaphore,
 }
 
 /// How versions reach a server.
@@ -139,6 +142,7 @@ impl Served {
             seen_starting: Mutex::default(),
             asleep: AtomicBool::new(false),
             claim_queue: tokio::sync::Mutex::default(),
+            free_responses: Semaphore::new(SERVER_RESPONSES),
         }
     }
 
@@ -307,6 +311,8 @@ impl Served {
         request: &SampleRequest<'_>,
         allowed: AllowedVersions<'_>,
     ) -> Result<Answer, ServerError> {
+        let responses = request.request.samples.len().min(SERVER_RESPONSES);
+        let _permits = self.free_responses.acquire_many(responses as u32).await;
         let ids = self.checkpoint.processor.unexpanded_ids(request.request.prompt);
         // The trial uses this request's claim on the weights, and the request itself reports whatever goes wrong.
         if let Some(trial) = self.blocked.begin_trial(request)

@@ -7,6 +7,7 @@ use super::dialect::{
     Dialect, LONG_TIMEOUT, Response, SHORT_TIMEOUT, ServerError, ServerKind, ServerRequest, Source, WeightUpdate, post,
 };
 use super::http::{CallError, Http};
+use super::program::Program;
 use super::vllm::{INCOMPLETE_UPDATE, PARTIAL_UPDATE_HINT};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -28,10 +29,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// A client for `url`, with `key` as bearer token.
+    /// A client for `url`, or for the `program` that was launched under that address.
     /// `adapters`: versions are loaded as adapters on top of the server's model.
-    pub fn new(kind: ServerKind, url: &str, key: Option<&str>, adapters: bool) -> Self {
-        Self { http: Http::new(url, key), dialect: kind.dialect(), adapters, max_tokens: AtomicUsize::new(0) }
+    pub fn new(kind: ServerKind, url: &str, program: Option<&Program>, adapters: bool) -> Self {
+        let key = program.map(|program| program.key().to_owned()).or_else(Program::given_key);
+        let http = Http::new(url, program.and_then(Program::socket), key.as_deref());
+        Self { http, dialect: kind.dialect(), adapters, max_tokens: AtomicUsize::new(0) }
     }
 
     pub(super) fn url(&self) -> &str {

@@ -28,8 +28,7 @@ pub async fn try_server(options: &Options) -> Result<String, String> {
         Some(command) => Some(Program::start(kind, command, 0, url, &needs).await.map_err(|e| e.to_string())?),
         None => None,
     };
-    let key = program.as_ref().map(|program| program.key().to_owned()).or_else(Program::given_key);
-    let server = Server::new(kind, url, key.as_deref(), false);
+    let server = Server::new(kind, url, program.as_ref(), false);
     wait_until_healthy(&server, program.as_ref(), url).await?;
     if needs.colocated && is_asleep(&server).await.map_err(during("sleep"))? {
         return Err(format!("it is asleep; if no run uses it, wake it with: curl -X POST {url}/wake_up"));
@@ -53,7 +52,9 @@ pub async fn try_server(options: &Options) -> Result<String, String> {
         let reason = "wake: it answers differently after sleeping; do not use --colocate with this vLLM and model";
         return Err(reason.into());
     }
-    Ok("sampled, reloaded, slept and woke".into())
+    let about = server.get_info("/version").await.unwrap_or_default();
+    let version = about["version"].as_str().unwrap_or("of an unknown version");
+    Ok(format!("vLLM {version} sampled, reloaded, slept and woke"))
 }
 
 /// Returns a function that prefixes an error with the stage in which it occurred.

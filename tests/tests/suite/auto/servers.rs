@@ -39,7 +39,7 @@ fn a_server_gets_the_context_of_the_longest_prompt_and_response() {
     let machine = Machine::new("4090");
     let log = machine.refuse(&format!("{ANSWER} --set rollout.max_prompt_tokens=100 --set data.max_pixels=50176"));
     assert_contains(log, &["ended 2 times in the same way", "before it answered: ValueError: No available memory"]);
-    let flags = ["--max-model-len 372", "--gpu-memory-utilization 0.8", "--host 127.0.0.1", r#"{"max_pixels":50176}"#];
+    let flags = ["--max-model-len 372", "--gpu-memory-utilization 0.8", "--uds /", r#"{"max_pixels":50176}"#];
     assert_contains(&machine.list_started()[0], &flags);
 }
 

@@ -127,6 +127,15 @@ struct Trial<'a> {
     is_other_model: bool,
 }
 
+/// The bytes of the images that a server holds for its responses. vLLM normalises tiles before it queues them.
+fn count_waiting_pixels(model: &Model, demand: &Demand) -> u64 {
+    let Some(vision) = model.shapes.vision else { return 0 };
+    let prompts = (u64::from(super::LEASES_PER_SERVER) * demand.prompts_per_lease).min(demand.prompts_per_step);
+    let responses = (prompts * demand.group_size).min(footprint::SERVER_RESPONSES as u64);
+    let number_bytes = if vision.tile.is_some() { 2 } else { 1 };
+    responses * demand.prompt.usual_patches * vision.patch * number_bytes
+}
+
 impl Fitter<'_> {
     pub fn fit(&self, model: &Model, given: &BTreeSet<String>) -> Result<Fitted, String> {
         let trial = Trial { model, config: self.workload.config, is_other_model: false };
@@ -215,7 +224,8 @@ impl Fitter<'_> {
         // A sleeping server keeps its weights in RAM, unless the next version replaces them all.
         let keeps_weights = self.roles.colocate && demand.frozen_bytes > 0;
         let weights = if keeps_weights { 2 * model.shapes.elements } else { 0 };
-        own_processes + u64::from(self.roles.servers) * (SERVER_RAM + weights)
+        let pixels = count_waiting_pixels(model, demand);
+        own_processes + u64::from(self.roles.servers) * (SERVER_RAM + weights + pixels)
     }
 
     /// A lower limit on prompts, if a derived bound on the pixels would keep the rows within it.
