@@ -16,6 +16,8 @@ use std::time::Duration;
 /// Retries after a transient failure, with pauses that double from `FIRST_PAUSE`.
 const RETRIES: u32 = 5;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// A hub that answers with an error is there, and gets longer to recover: 25 s in all.
+const OUTAGE_FACTOR: u32 = 8;
 /// The longest wait for a rate limit to reset. The hub counts requests in windows of five minutes.
 const MAX_RESET: Duration = Duration::from_secs(600);
 const MAX_REDIRECTS: u32 = 10;
@@ -117,6 +119,7 @@ impl<'a> Repository<'a> {
                 Err(failure) if !failure.is_transient() => return Err(failure),
                 Err(Failure::RateLimited(Some(reset))) => self.progress.pause(reset + backoff).await,
                 Err(Failure::Silent(_)) => timeout = timeout.saturating_mul(2),
+                Err(Failure::Status { .. }) => tokio::time::sleep(backoff * OUTAGE_FACTOR).await,
                 Err(_) => tokio::time::sleep(backoff).await,
                 result => return result,
             }

@@ -57,6 +57,8 @@ pub fn make_leaf_params(
     params.distinguished_name = make_distinguished_name(&format!("quorum {holder}"));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = usages;
+    // Python 3.13 refuses a certificate without it.
+    params.use_authority_key_identifier_extension = true;
     set_validity(&mut params, days)?;
     Ok(params)
 }
