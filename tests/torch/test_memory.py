@@ -68,3 +68,16 @@ def test_offloading_reuses_its_buffers_and_copies_frozen_weights_once(group):
         frozen.fill_(value)
         trained.fill_(value)
     assert addresses[0] == addresses[1]
+
+
+def test_the_reference_policy_stays_in_its_buffers(group):
+    weight = distribute_tensor(torch.zeros(4, 4), group.mesh, [Shard(0)]).requires_grad_()
+    state = State({"weight": weight}, AdamW(0.9, 0.99, 1e-8, 0, None), group.device)
+    state.keep("reference")
+    [shard], [kept] = local([weight]), state.copies["reference"]
+    shard.fill_(1)
+    for value in (0, 1):
+        state.swap("reference")
+        assert shard.eq(value).all() and kept.eq(1 - value).all()
+    state.keep("reference")
+    assert kept.eq(1).all()

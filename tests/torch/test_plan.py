@@ -56,6 +56,10 @@ def describe_images(config, patches):
         side = tower.image_size // tower.patch_size
         numbers = 3 * tower.patch_size**2
         return Vision(config.image_token_id, tower.patch_size, numbers, config.scale_factor, side, True), [1, side, side]
+    if config.model_type == "internvl":
+        patch = tower.patch_size[0]
+        side = tower.image_size[0] // patch
+        return Vision(config.image_token_id, patch, 3 * patch**2, 2, side, False), [1, side, side]
     numbers = 3 * tower.temporal_patch_size * tower.patch_size**2
     return Vision(config.image_token_id, tower.patch_size, numbers, 2, 0, False), [1, 4, patches // 4]
 

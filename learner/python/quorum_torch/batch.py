@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, TypedDict
 import torch
 from torch import Tensor
 
-from .attention import Rows
+from .attention import Row, Rows
 from .delta import Forks
 
 
@@ -71,7 +71,7 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
     positions: list[list[int]] = [[], [], []]
     predictors: list[int] = []
     targets: list[int] = []
-    rows: list[list[int]] = []
+    rows: list[Row] = []
     prompts: list[range] = []
     branches: list[tuple[int, range]] = []
     for pack in packs or [_filler([0], [])]:
@@ -80,18 +80,20 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
         ids += pack["ids"]
         for axis, given in zip(positions, pack["positions"], strict=True):
             axis += given
-        responses = [response for response in pack["responses"] if response]
-        for response in responses:
+        rows.append(Row(prompt))
+        for response in filter(None, pack["responses"]):
             own = range(len(ids), len(ids) + len(response) - 1)
             ids += response[:-1]
             for axis in positions:
                 axis += range(pack["next_position"], pack["next_position"] + len(own))
             predictors += [prompt[-1], *own]
             targets += response
-            rows.append([*prompt, *own])
+            if rows[-1].own == prompt:
+                # The first response directly follows the prompt, and needs no copy of it.
+                rows[-1] = Row(range(prompt.start, own.stop))
+            else:
+                rows.append(Row(own, earlier=prompt))
             branches.append((len(prompts) - 1, own))
-        if not responses:
-            rows.append([*prompt])
 
     def tensor(numbers: object) -> Tensor:
         return torch.tensor(numbers, dtype=torch.long, device=device)
@@ -99,7 +101,7 @@ def collate(packs: list[Pack], pixels: Tensor, vision: Vision | None, tower: boo
     inputs = {
         "input_ids": tensor([ids]),
         "position_ids": tensor(positions).unsqueeze(1) if vision and not vision.tile else tensor(positions[:1]),
-        "packed_rows": Rows(rows, len(ids), causal=True, device=device),
+        "packed_rows": Rows(rows, causal=True, device=device),
         "packed_forks": Forks(prompts, branches, device),
     }
     if vision and pixels.numel():

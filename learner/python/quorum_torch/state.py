@@ -1,6 +1,7 @@
 """What a rank holds between steps: its shards of the weights, of Adam's moments and of other versions of the policy."""
 
 import math
+import mmap
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -26,6 +27,18 @@ def local(tensors: Iterable[Any]) -> list[Tensor]:
         return [tensor.to_local() for tensor in tensors]
 
 
+def allocate_on_host(shards: list[Tensor], device: torch.device) -> list[Tensor]:
+    """Host tensors like these f32 shards, which must never be freed. A GPU copies them faster, because they are pinned.
+
+    PyTorch's own pinned memory rounds each size up to a power of two.
+    """
+    sizes = [shard.numel() for shard in shards]
+    memory = torch.frombuffer(mmap.mmap(-1, torch.float32.itemsize * max(1, sum(sizes))), dtype=torch.float32)
+    if device.type == "cuda":
+        torch.cuda.check_error(torch.cuda.cudart().cudaHostRegister(memory.data_ptr(), memory.nbytes, 0))
+    return [part.view_as(shard) for part, shard in zip(memory[: sum(sizes)].split(sizes), shards, strict=True)]
+
+
 class State:
     def __init__(self, tensors: dict[str, Any], optimizer: AdamW, device: torch.device) -> None:
         self.tensors, self.optimizer, self.device = tensors, optimizer, device
@@ -38,13 +51,17 @@ class State:
         self._is_offloaded = False
 
     def keep(self, copy: str) -> None:
-        self.copies[copy] = [shard.to("cpu", copy=True) for shard in local(self.trainable.values())]
+        shards = local(self.trainable.values())
+        if copy not in self.copies:
+            self.copies[copy] = allocate_on_host(shards, self.device)
+        for kept, shard in zip(self.copies[copy], shards, strict=True):
+            kept.copy_(shard)
 
     def swap(self, copy: str) -> None:
         """Exchanges the trainable weights with a copy. Calling it again undoes that."""
-        kept = self.copies[copy]
-        for i, shard in enumerate(local(self.trainable.values())):
-            other, kept[i] = kept[i], shard.to("cpu", copy=True)
+        for kept, shard in zip(self.copies[copy], local(self.trainable.values()), strict=True):
+            other = kept.to(self.device, copy=True)
+            kept.copy_(shard)
             shard.copy_(other)
 
     def follow(self, copy: str, rate: float) -> None:

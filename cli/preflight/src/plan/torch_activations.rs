@@ -25,7 +25,7 @@ pub(super) struct Activations {
 #[derive(Debug, Clone, Copy)]
 struct Rows {
     tokens: u64,
-    /// Attention has a copy of the prompt for each response.
+    /// Attention has a copy of the prompt's keys and values for each response.
     attended: u64,
 }
 
@@ -130,8 +130,9 @@ fn count_block_bytes(b: &Blocks, rows: Rows, learning: Learning, d: &Demand) -> 
     let per_token = norms + inputs + mlp * element + DELTA_COPIES * b.gated * F32;
 
     // On a GPU, the f32 kernel needs a copy of k and v for each head.
-    let qkv = if d.learner_elsewhere && element == F32 { 3 * b.attended() } else { b.qkv() };
-    rows.tokens * per_token + rows.attended * (qkv + b.attended()) * element
+    let keys_and_values = if d.learner_elsewhere && element == F32 { 2 * b.attended() } else { b.qkv() - b.attended() };
+    let queries_and_results = 2 * b.attended();
+    rows.tokens * (per_token + queries_and_results * element) + rows.attended * keys_and_values * element
 }
 
 /// An RMSNorm saves its input in f32, and the normalised one for its weight's gradient. A LayerNorm is fused.
