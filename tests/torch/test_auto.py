@@ -116,7 +116,17 @@ def test_a_remote_worker_serves_a_voter_only_if_it_can_start_any_model(tmp_path,
 def test_doctor_tries_a_server_on_the_bundled_model(stand_in):
     report = coordinator("doctor", "--json", "--device=auto", "--learner-device=cpu", "--seconds=600").stdout
     checks = {check["name"]: check["status"] for check in json.loads(report)["checks"]}
-    assert [checks[name] for name in ("--device auto", "driver", "torch gradient", "engine 0")] == ["ok"] * 4
+    tried = ("--device auto", "driver", "torch gradient", "engine 0", "training adapters", "training all weights")
+    assert [checks[name] for name in tried] == ["ok"] * 6
+
+
+def test_doctor_sees_a_server_that_keeps_its_first_weights(tmp_path, install_vllm):
+    install_vllm(f'exec {sys.executable} {ROOT}/tests/torch/server.py "$@" --events {tmp_path}/events --stale')
+    done = coordinator("doctor", "--json", "--device=auto", "--learner-device=cpu", "--seconds=800", check=False)
+    checks = json.loads(done.stdout)["checks"]
+    failed = {check["name"]: check["detail"] for check in checks if check["status"] == "failed"}
+    assert failed.keys() == {"training adapters", "training all weights"}, checks
+    assert all("new weights do not reach it" in detail for detail in failed.values()), failed
 
 
 PARSE = """
@@ -130,9 +140,11 @@ for arguments in json.load(sys.stdin):
 """
 
 
-@needs_vllm
-def test_vllm_parses_each_chosen_command(tmp_path, install_vllm, monkeypatch):
-    install_vllm(f'{sys.executable} -c "import shlex, sys; print(shlex.join(sys.argv[2:]))" "$@" >> {tmp_path}/started')
+def record_commands(tmp_path, install_vllm, monkeypatch):
+    """The arguments of the servers on several machines. Each names a copy of its model, which outlasts the run."""
+    copy = f'model=$(mktemp -d -p {tmp_path}) && cp -rL "$2/." "$model" && shift 2'
+    record = f'{sys.executable} -c "import shlex, sys; print(shlex.join(sys.argv[1:]))" "$model" "$@"'
+    install_vllm(f"{copy} && {record} >> {tmp_path}/started")
     photos = write_photos(tmp_path, 512)
     lora = ["--model", SMOLVLM, "--recipe=mm_upt_lora", *sets("data.tiles=false")]
     full = ["--model=tests/fixtures/qwen2_5_vl", *sets("data.max_pixels=50176", "rollout.max_prompt_tokens=0")]
@@ -145,6 +157,12 @@ def test_vllm_parses_each_chosen_command(tmp_path, install_vllm, monkeypatch):
     commands = [shlex.split(line) for line in (tmp_path / "started").read_text().splitlines()]
     flags = {word for command in commands for word in command}
     assert {"--enable-lora", "--enable-sleep-mode", "--max-num-seqs", "--max-model-len", "auto"} <= flags
+    return commands
+
+
+@needs_vllm
+def test_vllm_parses_each_chosen_command(tmp_path, install_vllm, monkeypatch):
+    commands = record_commands(tmp_path, install_vllm, monkeypatch)
     environment = os.environ | {"VLLM_TARGET_DEVICE": "cpu"}
     parse = [os.environ["VLLM_PYTHON"], "-c", PARSE]
     subprocess.run(parse, input=json.dumps(commands), text=True, env=environment, check=True, timeout=TIMEOUT)

@@ -71,7 +71,7 @@ impl RunOptions {
         !self.engine_launch.as_ref().is_some_and(|command| command.contains("float32"))
     }
 
-    fn uses_vllm(&self) -> bool {
+    pub(crate) fn uses_vllm(&self) -> bool {
         !self.engine_url.is_empty() && !self.names_sglang()
     }
 

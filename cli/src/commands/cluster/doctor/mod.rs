@@ -3,6 +3,7 @@
 mod check;
 mod driver;
 mod gradient;
+mod training;
 
 use crate::options::RunOptions;
 use crate::options::auto::{NO_GPU_REASON, Urgency};
@@ -18,10 +19,11 @@ use quorum_core::text::count;
 use quorum_preflight::prepare::RunRequest;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
+use training::TrainingTrial;
 
 #[derive(Debug, Clone, Args)]
 pub struct DoctorOptions {
-    /// Time for all checks together; 0 = 115, or 600 with a GPU.
+    /// Time for all checks together; 0 = 115, or 1200 with a GPU.
     #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     pub seconds: u32,
     /// Print JSON.
@@ -35,6 +37,8 @@ pub(crate) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<E
     let config = quorum_preflight::prepare::configuration(&run.request())?;
     let mut report = DoctorReport { checks: Vec::new(), is_json: options.json };
     let mut run = RunOptions { workers: 1, ..run.clone() };
+    let build = format!("{} on {} {}", env!("CARGO_PKG_VERSION"), std::env::consts::OS, std::env::consts::ARCH);
+    report.add([Check::new("quorum", Ok(build))]);
     report.add(place_on_gpus(&mut run));
     let run = &run;
     run.check_engines(&config)?;
@@ -61,8 +65,15 @@ pub(crate) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<E
             report.add(trial.run_checks());
         }
     }
-    // Run this last and on its own, because a starting server measures the free GPU memory.
+    // Run these last and on their own, because a starting server measures the free GPU memory.
     report.add(check_engines(run, deadline));
+    if uses_auto && run.serves_any_model() && run.uses_vllm() {
+        if report.checks.iter().any(Check::has_failed) {
+            report.add([Check::skipped("training", "another check fails already")]);
+        } else {
+            report.add(TrainingTrial { run, device: &devices[0], dir: &scratch.0, deadline }.run_checks());
+        }
+    }
 
     if options.json {
         print(&serde_json::to_string_pretty(&serde_json::json!({"checks": report.checks}))?);
@@ -121,7 +132,7 @@ impl DoctorReport {
 /// The time for all checks. On a GPU, the first start of vLLM compiles kernels for minutes.
 fn choose_time_limit(seconds: u32, on_gpu: bool) -> Duration {
     Duration::from_secs(match seconds {
-        0 if on_gpu => 600,
+        0 if on_gpu => 1200,
         0 => 115,
         given => given.into(),
     })
@@ -200,6 +211,6 @@ mod tests {
     #[test]
     fn a_gpu_gets_more_time() {
         let cases = [(0, false), (0, true), (7, true)];
-        assert_eq!(cases.map(|(seconds, on_gpu)| super::choose_time_limit(seconds, on_gpu).as_secs()), [115, 600, 7]);
+        assert_eq!(cases.map(|(seconds, on_gpu)| super::choose_time_limit(seconds, on_gpu).as_secs()), [115, 1200, 7]);
     }
 }

@@ -1,0 +1,103 @@
+//! Short runs of the bundled model as `--device auto` makes them: with images, and with a server and a learner that
+//! take turns on one GPU.
+
+use super::check::{Check, Deadline, Finding};
+use crate::options::RunOptions;
+use serde_json::Value;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// The largest mean difference between the server's log-probs and the learner's, in nats. Rounding in bf16 stays far
+/// below it, and the first step changes the model by much more.
+const TOLERANCE: f64 = 0.1;
+/// The lines of each log that are quoted after a failure.
+const QUOTED_LINES: usize = 20;
+const RUN_SETTINGS: [&str; 13] = [
+    "learner.backend=torch",
+    "run.steps=2",
+    "rollout.prompts_per_step=4",
+    "rollout.reward=random",
+    "view.count=1",
+    "vote.band_low=0",
+    "optim.warmup_steps=0",
+    "eval.enabled=false",
+    "data.test=",
+    "forgetting.check=false",
+    "sentinel.on_trip=note",
+    "cluster.listen=127.0.0.1:0",
+    "cluster.http=127.0.0.1:0",
+];
+
+/// What a run trains, and so what its server must load.
+struct Method {
+    name: &'static str,
+    settings: &'static [&'static str],
+}
+
+const METHODS: [Method; 2] = [
+    Method { name: "adapters", settings: &["train.lora.rank=8", "optim.learning_rate=3e-2"] },
+    Method { name: "all weights", settings: &["optim.learning_rate=3e-3"] },
+];
+
+/// Runs with the first server of `run`, and a learner on `device`.
+pub(super) struct TrainingTrial<'a> {
+    pub run: &'a RunOptions,
+    pub device: &'a str,
+    pub dir: &'a Path,
+    pub deadline: Deadline,
+}
+
+impl TrainingTrial<'_> {
+    pub fn run_checks(&self) -> Vec<Check> {
+        METHODS.iter().map(|method| Check::new(&format!("training {}", method.name), self.train(method))).collect()
+    }
+
+    fn train(&self, method: &Method) -> Finding {
+        let dir = self.dir.join(method.name.replace(' ', "-"));
+        let mut command = self.make_command(method, &dir).map_err(|e| e.to_string())?;
+        self.deadline.run(&mut command).map_err(|problem| problem + &quote_logs(&dir))?;
+        let metrics = fs::read_to_string(dir.join("metrics.jsonl")).map_err(|e| e.to_string())?;
+        let read_mismatch = |line: &str| serde_json::from_str::<Value>(line).ok()?["mismatch_nats_mean"].as_f64();
+        judge(&Vec::from_iter(metrics.lines().filter_map(read_mismatch)))
+    }
+
+    fn make_command(&self, method: &Method, dir: &Path) -> std::io::Result<Command> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["--preset=digits-grpo", "--workers=1", "--progress=plain", "--colocate"]);
+        command.args(["--learner-device", self.device]).arg("--out").arg(dir);
+        command.args(self.run.engine_url.first().map(|url| format!("--engine-url={url}")));
+        command.args(self.run.engine_launch.as_ref().map(|launch| format!("--engine-launch={launch}")));
+        command.args(self.run.engine_flags());
+        for setting in RUN_SETTINGS.iter().chain(method.settings) {
+            command.args(["--set", setting]);
+        }
+        command.env_remove("QUORUM_SET");
+        Ok(command)
+    }
+}
+
+/// The ends of the logs, which are deleted with the scratch directory.
+fn quote_logs(dir: &Path) -> String {
+    let mut quoted = String::new();
+    for name in ["worker-0", "learner-0"] {
+        let log = fs::read_to_string(dir.join(format!("logs/{name}.log"))).unwrap_or_default();
+        let earlier = log.lines().count().saturating_sub(QUOTED_LINES);
+        quoted.extend(log.lines().skip(earlier).map(|line| format!("\n    {name}: {line}")));
+    }
+    quoted
+}
+
+/// Takes the mismatch of each step.
+fn judge(mismatches: &[f64]) -> Finding {
+    let &[before, after] = mismatches else { return Err("the run did not compare log-probs in both steps".into()) };
+    let found =
+        format!("the server's log-probs differ from the learner's by {before:.0e} nats, and then by {after:.0e}");
+    if before > TOLERANCE {
+        return Err(format!("{found}: it computes another model; try another version of vLLM"));
+    }
+    if after > TOLERANCE {
+        return Err(format!("{found}: new weights do not reach it; try another version of vLLM"));
+    }
+    Ok(found)
+}
