@@ -17,6 +17,7 @@ import torch
 import torch.distributed as dist
 from quorum_torch import attention
 from torch import Tensor
+from torch._subclasses import FakeTensor
 from torch.distributed.tensor import DTensor
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
@@ -64,6 +65,10 @@ def count_attention(name: str, given: dict[str, Any]) -> int:
     return int(pairs * query.shape[-1] * (BACKWARD_OPERATIONS if "backward" in name else FORWARD_OPERATIONS))
 
 
+def expand_mask(index: Tensor | None) -> Sequence[Tensor | None]:
+    return index.nonzero(as_tuple=True) if index is not None and index.dtype == torch.bool else [index]
+
+
 def to_meta(tensor: Tensor) -> Tensor:
     return torch.empty_strided(tensor.shape, tensor.stride(), dtype=tensor.dtype, device="meta")
 
@@ -108,8 +113,8 @@ class Counter(TorchDispatchMode):
         kwargs = kwargs or {}
         name = op.overloadpacket.__name__
         inputs = list_tensors((args, kwargs))
-        is_symbolic = any(tensor.is_meta or type(tensor).__name__ == "FakeTensor" for tensor in inputs)
-        is_symbolic |= str(kwargs.get("device")) == "meta"
+        devices = [kwargs["device"]] if kwargs.get("device") else [tensor.device for tensor in inputs]
+        is_symbolic = torch.device("meta") in devices or any(isinstance(tensor, FakeTensor) for tensor in inputs)
         if is_symbolic or op.is_view or name == "_unsafe_view" or op.namespace == "profiler":
             return op(*args, **kwargs)
         if op.namespace == "c10d":
@@ -118,7 +123,7 @@ class Counter(TorchDispatchMode):
 
         is_factory = name.startswith(FACTORIES)
         is_hollow = is_factory or any(id(tensor.untyped_storage()) in self._hollow for tensor in inputs)
-        result = self._skip(op, args, kwargs) if is_hollow else None
+        result: Any = self._skip(op, args, kwargs) if is_hollow else None
         if not is_hollow or (is_factory and not result.is_floating_point()):
             is_hollow = False
             result = op(*args, **kwargs)
@@ -143,6 +148,9 @@ class Counter(TorchDispatchMode):
         if name == "_local_scalar_dense":
             raise RuntimeError("the model reads a value that is not computed")
 
+        if name == "index":
+            # The size of the result depends on the values of a mask.
+            args = (args[0], [part for index in args[1] for part in expand_mask(index)])
         key = repr((op, tree_map_only(Tensor, lambda x: (x.shape, x.stride(), x.dtype), (args, kwargs))))
         if key not in self._known_results:
             meta_args, meta_kwargs = tree_map_only(Tensor, to_meta, (args, kwargs))

@@ -74,7 +74,7 @@ def list_micro_batches(rank, sizes, limit):
 @pytest.mark.parametrize(("model", "machine", "method"), list(list_cells()))
 def test_plan_stays_above_the_counted_peak(tmp_path, model, machine, method):
     plan = plan_cell(tmp_path, model, machine, method)
-    chosen = dict(setting.split("=", 1) for setting in plan["auto"]["settings"])
+    chosen = dict(setting.split("=", 1) for setting in plan["chosen"])
     precision = {"f32": "float32", "bf16": "bfloat16"}[chosen["train.precision"]]
     setup = Setup(model, method == "LoRA", int(machine[0]), precision, chosen["train.checkpointing"] == "true")
     with count_work() as counter:

@@ -54,9 +54,9 @@ impl<'a> Trial<'a> {
         let sizes = if can_resize { self.list_sizes()? } else { Vec::new() };
         let smallest = sizes.first().map(|size| size.to_settings()).unwrap_or_default();
         self.try_prompts(config::apply_settings(&self.inputs.config, &smallest)?)?;
-        self.try_sizes(&sizes)?;
+        let sampled = self.try_sizes(&sizes)?;
         if self.situation.leaves_vote_open() {
-            self.try_votes()?;
+            self.try_votes(sampled)?;
         }
         Ok(self.findings)
     }
@@ -148,7 +148,8 @@ impl<'a> Trial<'a> {
     }
 
     /// Goes up until the next size changes no answers, so the trial never pays for much more than the run will use.
-    fn try_sizes(&mut self, sizes: &[ImageSize]) -> anyhow::Result<()> {
+    /// Returns the samples of the size at which it stops.
+    fn try_sizes(&mut self, sizes: &[ImageSize]) -> anyhow::Result<Option<Vec<RowReplies>>> {
         let config = self.settle(&[Topic::Prompt])?;
         let mut smaller = None;
         for &size in sizes {
@@ -164,22 +165,30 @@ impl<'a> Trial<'a> {
             }
             smaller = Some(larger);
         }
-        Ok(())
+        Ok(smaller.map(|tried| tried.replies))
     }
 
-    fn try_votes(&mut self) -> anyhow::Result<()> {
+    /// Several views of large images would take much of a run on few rows.
+    fn can_afford_views(&self) -> bool {
+        let has_small_images = self.findings.sizes.first().is_none_or(|comparison| comparison.keeps_answers());
+        has_small_images || self.inputs.train().len() >= ROWS_PER_TRIAL_ROW * FEWEST_ROWS
+    }
+
+    /// `sampled` has the samples with the chosen prompt and images, if an earlier round took them.
+    fn try_votes(&mut self, sampled: Option<Vec<RowReplies>>) -> anyhow::Result<()> {
         let situation = self.situation;
         let config = self.settle(&[Topic::Prompt, Topic::Images])?;
         notify("trial: the vote");
         let has_other_views = situation.rotates_options() && situation.survey.is_multiple_choice;
         let tries_views = situation.survey.has_images && !has_other_views && !self.findings.reasons(situation);
         let notation = config.vote.notation;
-        self.findings.vote = Some(if tries_views {
+        self.findings.vote = Some(if tries_views && self.can_afford_views() {
             let config = config::apply_settings(&config, &VIEW_SETTINGS.map(str::to_owned))?;
             let replies = self.asker.ask(&config, &self.records, SampleOnly::Views)?;
             count_votes(&replies, &replies, &self.rows, notation)
         } else {
-            count_votes(&self.sample(&config)?, &[], &self.rows, notation)
+            let replies = sampled.map_or_else(|| self.sample(&config), Ok)?;
+            count_votes(&replies, &[], &self.rows, notation)
         });
         Ok(())
     }

@@ -4,7 +4,7 @@ use super::dialect::ServerKind;
 use super::vllm;
 use quorum_cluster::gpus::{MODEL_PLACEHOLDER, fill_in_index};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The run's settings that a server must be launched with.
 #[derive(Debug, Default)]
@@ -84,14 +84,8 @@ pub(super) fn takes_socket(kind: ServerKind, command: &str, url: &str) -> bool {
 
 /// The command with its placeholders filled in. A plain one gets what deploy/README.md asks for and the command leaves
 /// out.
-pub(super) fn complete_command(
-    kind: ServerKind,
-    command: &str,
-    n: usize,
-    url: &str,
-    socket: Option<&Path>,
-    needs: &Needs,
-) -> String {
+pub(super) fn complete_command(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
+    let has_socket = takes_socket(kind, command, url);
     let address = url.trim_start_matches("http://");
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "80"));
     let mut command = fill_in_index(command, n).replace("{port}", port);
@@ -107,10 +101,10 @@ pub(super) fn complete_command(
     let on_cpu =
         command.contains("VLLM_TARGET_DEVICE=cpu") || std::env::var("VLLM_TARGET_DEVICE").is_ok_and(|d| d == "cpu");
 
-    let mut flags = match socket {
-        Some(socket) => vec![("--uds", quorum_core::shell::path(socket).to_string())],
-        None => vec![("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())],
-    };
+    let mut flags = Vec::new();
+    if !has_socket {
+        flags.extend([("--host", host.trim_matches(['[', ']']).to_owned()), ("--port", port.to_owned())]);
+    }
     flags.extend(kind.dialect().flags(needs));
     if kind == ServerKind::Vllm {
         flags.extend(vllm::choose_context_flag(needs, &given));
@@ -129,10 +123,6 @@ pub(super) fn complete_command(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn complete_command(kind: ServerKind, command: &str, n: usize, url: &str, needs: &Needs) -> String {
-        super::complete_command(kind, command, n, url, None, needs)
-    }
 
     #[test]
     fn only_a_local_vllm_whose_command_names_no_address_gets_a_socket() {
@@ -192,8 +182,8 @@ mod tests {
         let own = complete_command(ServerKind::Vllm, "./mine.sh {port}", 0, "http://[::1]:8001", &Needs::default());
         assert_eq!(own, "./mine.sh 8001");
         assert!(
-            complete_command(ServerKind::Vllm, "vllm serve d", 0, "http://[::1]:8001", &Needs::default())
-                .contains("--host ::1 --port 8001")
+            complete_command(ServerKind::Vllm, "vllm serve d --port {port}", 0, "http://[::1]:8001", &Needs::default())
+                .contains("--port 8001 --host ::1")
         );
     }
 

@@ -41,6 +41,7 @@ pub struct Program {
 
 /// How the server is started, each time.
 struct Launch {
+    /// Without the seed and the socket, so that the same failure has the same message.
     command: String,
     key: String,
     /// As [`Needs::partial_updates`].
@@ -98,8 +99,7 @@ impl Program {
             wait_until_free(url).await?;
         }
         let seed_parts = takes_seed(kind, command).then_some([needs.seed, n as u64]);
-        let socket = socket_dir.as_ref().map(locate_socket);
-        let command = complete_command(kind, command, n, url, socket.as_deref(), needs);
+        let command = complete_command(kind, command, n, url, needs);
 
         let key = match Self::given_key() {
             Some(key) => key,
@@ -263,9 +263,10 @@ impl Launch {
             let launch = self.launches.fetch_add(1, Ordering::Relaxed);
             command += &format!(" --seed {}", Stream::named("server", &[seed, server]).below(SEEDS, launch));
         }
-        if let Some(dir) = &self.socket_dir {
+        if let Some(socket) = self.socket_dir.as_ref().map(locate_socket) {
+            command += &format!(" --uds {}", quorum_core::shell::path(&socket));
             // vLLM does not replace the socket of a server that has crashed.
-            let _ = std::fs::remove_file(locate_socket(dir));
+            let _ = std::fs::remove_file(socket);
         }
 
         let mut shell = Command::new("sh");
@@ -365,7 +366,8 @@ mod tests {
             Vec::from_iter(text.lines().map(words)).try_into().ok()
         };
         let launches: [Vec<String>; 2] = quorum_cluster::process::poll_for(Duration::from_secs(60), read).unwrap();
-        assert_eq!(launches[0][..3], ["serve", "--uds", socket.to_str().unwrap()]);
+        assert!(launches[0].ends_with(&["--uds".to_owned(), socket.display().to_string()]), "{launches:?}");
+        assert!(!launches[0].contains(&"--port".to_owned()), "{launches:?}");
         assert!(!socket.exists(), "the first server's socket is in the way");
         launches
     }
@@ -375,8 +377,7 @@ mod tests {
         let mut seeds = std::collections::BTreeSet::new();
         for (seed, server) in [(0, 0), (0, 1), (1, 0), (0, 0)] {
             for arguments in list_launches(seed, server).await {
-                assert_eq!(arguments[arguments.len() - 2], "--seed");
-                seeds.insert(arguments.last().unwrap().clone());
+                seeds.extend(arguments.into_iter().skip_while(|word| word != "--seed").nth(1));
             }
         }
         assert_eq!(seeds.len(), 6);

@@ -76,12 +76,14 @@ pub struct OnGpu {
     pub driver: u64,
     /// Adam's moments, where they are not on the host.
     pub optimizer: u64,
+    /// The torch backend's allowance for fragmentation and for the workspaces of kernels.
+    pub margin: u64,
 }
 
 impl OnGpu {
     pub fn total(&self) -> u64 {
-        let Self { weights, gradients, kv, activations, workspace, driver, optimizer } = *self;
-        weights + gradients + kv + activations + workspace + driver + optimizer
+        let Self { weights, gradients, kv, activations, workspace, driver, optimizer, margin } = *self;
+        weights + gradients + kv + activations + workspace + driver + optimizer + margin
     }
 }
 
@@ -240,8 +242,7 @@ fn estimate_learner(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
         activations: pass(s, d, d.prompt.longest_tokens + d.branch_rows(), ROWS, true)
             + if d.ranks > 1 { d.ranks * STAGE * F32 } else { 0 },
         driver: DRIVER,
-        optimizer: 0,
-        workspace: 0,
+        ..OnGpu::default()
     }
 }
 
@@ -259,8 +260,7 @@ fn estimate_worker(s: &Shapes, d: &Demand, joined: u64) -> OnGpu {
         kv: d.prompts_per_lease * token * (prefixes + sampled.max(evaluated)),
         activations: pass(s, d, d.prompt.longest_tokens + d.weighed_rows(), ROWS, false),
         driver: DRIVER,
-        optimizer: 0,
-        workspace: 0,
+        ..OnGpu::default()
     }
 }
 

@@ -28,13 +28,14 @@ const MEMORY_ROWS: [MemoryRow; 11] = [
     ("total", Footprint::total),
 ];
 
-const ON_GPU: [OfGpu; 8] = [
+const ON_GPU: [OfGpu; 9] = [
     ("weights", |f| f.weights),
     ("gradients", |f| f.gradients),
     ("optimiser", |f| f.optimizer),
     ("KV cache", |f| f.kv),
     ("activations", |f| f.activations),
     ("workspace", |f| f.workspace),
+    ("margin", |f| f.margin),
     ("driver and libraries", |f| f.driver),
     ("total", OnGpu::total),
 ];

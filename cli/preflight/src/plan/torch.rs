@@ -1,5 +1,5 @@
 //! Memory of the torch backend and of the vLLM servers beside it, by phase.
-//! From what FSDP2 and vLLM allocate, not from measurements.
+//! From what FSDP2 and vLLM allocate, not from measurements. tests/torch/real_shapes.py compares a rank with counts.
 
 use super::estimate::{Demand, F32, Footprint};
 use super::gpus::{DRIVER, OnGpu};
@@ -10,6 +10,8 @@ use serde::Serialize;
 
 /// Python with torch and transformers loaded, on the CPU and with CUDA's libraries.
 const PYTHON: [u64; 2] = [1 << 30, 4 << 30];
+/// A GPU needs this much more than the tensors on it.
+const MARGIN_PERCENT: u64 = 25;
 
 /// Bytes on each GPU of a colocated run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -54,17 +56,18 @@ pub(super) fn on_device(s: &Shapes, d: &Demand) -> OnGpu {
     // Embeddings and head stay gathered throughout a pass, beside the present layer and the next.
     let gathered = s.parts.embedding + s.parts.head + 2 * s.parts.decoder / s.text.count.max(1);
     let activations = torch_activations::estimate(s, d);
-    OnGpu {
-        // Gathered weights exist twice: in the receive buffer and as tensors.
-        weights: masters + frozen + 2 * gathered * d.panel_bytes,
-        // Unsharded gradients exist in the compute type, and in f32 for the reduction.
-        gradients: masters + gathered.min(d.trainable) * (d.panel_bytes + F32),
+    let gathered_gradients = gathered.min(d.trainable);
+    // They are reduced in f32, after the activations are gone.
+    let reduction = (gathered_gradients * F32).saturating_sub(activations.saved);
+    let tensors = OnGpu {
+        weights: masters + frozen + gathered * d.panel_bytes,
+        gradients: masters + gathered_gradients * d.panel_bytes,
         optimizer: 2 * masters,
-        kv: 0,
         activations: activations.saved,
-        workspace: activations.workspace,
-        driver: idle_rank_bytes(d),
-    }
+        workspace: activations.workspace.max(reduction),
+        ..OnGpu::default()
+    };
+    OnGpu { margin: tensors.total() * MARGIN_PERCENT / 100, driver: idle_rank_bytes(d), ..tensors }
 }
 
 /// One rank's host memory, derived from the `native` learner's footprint.
@@ -79,7 +82,7 @@ pub(super) fn on_host(s: &Shapes, d: &Demand, native: Footprint) -> Footprint {
         gradients: device.gradients,
         optimizer: device.optimizer + (1 + offloaded) * 2 * masters,
         reference: native.reference / d.ranks.max(1),
-        activations: device.activations + device.workspace,
+        activations: device.activations + device.workspace + device.margin,
         data: native.data,
         base: native.base + PYTHON[usize::from(d.learner_elsewhere)],
         ..Footprint::default()

@@ -84,11 +84,11 @@ fn measure(s: &Shapes, d: &Demand, batch: MicroBatch) -> Activations {
     let head = batch.response_tokens * s.text.width * element + logits * F32;
     let vision = measure_vision(s, d, batch.patches);
 
-    // The logits in the compute type, and in f32 as scaled, as probabilities and as their gradient.
-    let head_workspace = logits * (element + 3 * F32);
+    // The gradients of the log-probs and of the logits.
+    let head_workspace = logits * 2 * F32;
     Activations {
         saved: decoder.saved + final_norm + head + vision.saved,
-        workspace: decoder.workspace.max(vision.workspace) + head_workspace,
+        workspace: decoder.workspace.max(vision.workspace).max(head_workspace),
     }
 }
 

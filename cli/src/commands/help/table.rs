@@ -42,7 +42,7 @@ const LABEL_EXAMPLE: &str =
 const COMMON: &[(&str, &str)] = &[
     (
         "train",
-        "model test question short-answers choices schema voter recipe preset learning-rate epochs set workers host device int8 out",
+        "model test question short-answers choices schema voter recipe learning-rate epochs set workers host device out",
     ),
     ("plan", "model data question choices schema voter recipe set workers device int8 json"),
     ("resume", "set workers device run-dir progress"),

@@ -55,6 +55,9 @@ fn every_shared_option_means_the_same_before_and_after_every_command() {
     for arg in Cli::command().get_arguments().filter(|arg| !arg.is_hide_set()) {
         let flag = format!("--{}", arg.get_long().unwrap());
         assert!(arg.get_help_heading().is_some(), "{flag} is in no group");
+        if !arg.is_global_set() {
+            continue;
+        }
         let any_value = if flag == "--locale" { "de" } else { "3" };
         let value = arg.get_possible_values().last().map_or(any_value.to_owned(), |value| value.get_name().to_owned());
         let option = if arg.get_action().takes_values() { format!("{flag} {value}") } else { flag.clone() };

@@ -77,7 +77,7 @@ fn what_is_harmless_gets_a_warning_and_what_is_used_gets_none() {
 #[test]
 fn no_command_only_warns_of_an_input_and_the_previews_take_all_options_of_train() {
     let mut parser = Cli::command();
-    for arg in Cli::command().get_arguments().filter(|arg| !arg.is_hide_set()) {
+    for arg in Cli::command().get_arguments().filter(|arg| arg.is_global_set() && !arg.is_hide_set()) {
         let flag = format!("--{}", arg.get_long().unwrap());
         let any_value = if flag == "--locale" { "de" } else { "3" };
         let value = arg.get_possible_values().last().map_or(any_value.to_owned(), |value| value.get_name().to_owned());

@@ -17,7 +17,7 @@ async fn examine(stub: &Stub) -> Result<String, String> {
 #[tokio::test]
 async fn vllm_reloads_sleeps_with_its_weights_and_is_left_awake() {
     let stub = Stub::new(ServerKind::Vllm, checkpoint());
-    assert_eq!(examine(&stub).await.unwrap(), "sampled, reloaded, slept and woke");
+    assert_eq!(examine(&stub).await.unwrap(), "vLLM 0.36.0 sampled, reloaded, slept and woke");
     assert_eq!(stub.inside().loaded, ["doctor"]);
     assert_eq!(stub.inside().sleeps, ["level=1"]);
     assert!(!stub.inside().asleep);

@@ -17,8 +17,6 @@ const CHECKPOINTING: &str = "train.checkpointing";
 const MICRO_BATCH: &str = "train.micro_batch_tokens";
 /// The sizes that are tried. Only the largest is tried without checkpointing, because small ones leave a GPU idle.
 const MICRO_BATCHES: [u32; 5] = [8192, 4096, 2048, 1024, 512];
-/// Activations are counted this much higher, for the estimate's error and for fragmentation.
-const MARGIN_PERCENT: u64 = 15;
 /// The RAM of a vLLM server's processes.
 const SERVER_RAM: u64 = 3 << 30;
 /// The adapters of an alternative, and the factor by which their learning rate exceeds that of full training.
@@ -27,7 +25,7 @@ const LORA_RATE_FACTOR: f64 = 10.0;
 /// A rate from this one up is taken to suit adapters already.
 const MIN_LORA_RATE: f64 = 9e-6;
 /// The prompts per step of an alternative, if the images of a whole step do not fit in RAM.
-const SMALL_STEP: u32 = 32;
+const SMALL_STEP: u32 = 8;
 /// The prompt limit of an alternative with smaller images.
 const SHORT_PROMPT: u64 = 1024;
 
@@ -165,9 +163,8 @@ impl Fitter<'_> {
         let shapes = &trial.model.shapes;
         let demand = self.collect_demand(trial, settings)?;
         let rank = torch::on_device(shapes, &demand);
-        let margin = (rank.activations + rank.workspace) * MARGIN_PERCENT / 100;
         let sleeping_server = if self.roles.colocate { footprint::server_bytes(0) } else { 0 };
-        let gpu_bytes = rank.total() + margin + sleeping_server;
+        let gpu_bytes = rank.total() + sleeping_server;
 
         let capacity = self.hardware.gpu_bytes;
         let server_bytes = torch::least_server_bytes(shapes, &demand);

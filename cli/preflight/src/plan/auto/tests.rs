@@ -87,7 +87,7 @@ fn every_alternative_fits() {
             Some("HuggingFaceTB/SmolVLM-500M-Instruct"),
             "data.max_pixels=0",
         ),
-        ("3B", &[][..], little_ram, Some("HuggingFaceTB/SmolVLM-500M-Instruct"), "rollout.prompts_per_step=32"),
+        ("3B", &[][..], little_ram, Some("HuggingFaceTB/SmolVLM-500M-Instruct"), "rollout.prompts_per_step=8"),
     ];
     for (model, set, hardware, smaller, change) in cases {
         let shortfall = choose_for(model, set, hardware).shortfall.unwrap();

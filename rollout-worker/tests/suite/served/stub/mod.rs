@@ -302,6 +302,7 @@ async fn answer(State(stub): State<Stub>, uri: Uri, headers: HeaderMap, body: St
         }
         "/wake_up" => stub.inside().asleep = false,
         "/is_sleeping" => return Json(json!({"is_sleeping": stub.inside().asleep})).into_response(),
+        "/version" => return Json(json!({"version": "0.36.0"})).into_response(),
         "/reset_prefix_cache" => {}
         "/v1/unload_lora_adapter" => return stub.unload_adapter(&body),
         "/v1/load_lora_adapter" => return stub.load_adapter(&body),
