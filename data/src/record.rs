@@ -1,6 +1,6 @@
 //! One question with its images, and the names of the columns it is read from.
 
-use crate::dataset::{Demand, Page, StoredImage};
+use crate::dataset::{Demand, DocumentPage, StoredImage};
 use crate::decode::{DecodeError, Limits, dimensions};
 use crate::error::DataError;
 use crate::prompt::IMAGE_PLACEHOLDER;
@@ -40,7 +40,7 @@ impl ImageBytes {
         self.stored.as_ref()?.own_file()
     }
 
-    pub(crate) fn page(&self) -> Option<&Page> {
+    pub(crate) fn page(&self) -> Option<&DocumentPage> {
         self.stored.as_ref()?.page.as_deref()
     }
 

@@ -3,11 +3,11 @@
 
 use super::{Cli, Command};
 use crate::models::inherited::inherit_settings;
-use crate::models::lineage::Lineage;
 use crate::models::trained::TrainedModel;
 use crate::options::RunOptions;
 use crate::runs::layout;
 use crate::runs::runtime::run_interruptibly;
+use crate::show::card::lineage::Lineage;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;

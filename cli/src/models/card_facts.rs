@@ -1,8 +1,8 @@
 //! Collects the facts for a model card from a run's ledger.
 
 use super::checkpoint::recorded_digest;
-use super::lineage::{Lineage, LineageRun};
 use crate::show::card::licence::read_licence;
+use crate::show::card::lineage::{Lineage, LineageRun};
 use crate::show::card::text::display_name;
 use crate::show::card::{Facts, RowText, list_method_tags};
 use quorum_core::config::RunConfig;

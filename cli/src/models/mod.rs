@@ -5,7 +5,6 @@ pub(crate) mod checkpoint;
 pub(crate) mod export;
 pub(crate) mod export_options;
 pub(crate) mod inherited;
-pub(crate) mod lineage;
 pub(crate) mod queried;
 mod tensor_names;
 pub(crate) mod trained;

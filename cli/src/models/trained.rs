@@ -3,9 +3,8 @@
 use super::checkpoint::{choose, recorded_digest};
 use super::export::{Audience, export_checkpoint};
 use super::export_options::ExportOptions;
-use super::lineage::{Lineage, LineageRun};
-use crate::answers::files::digest_json;
 use crate::runs::stored::{is_run, read_run};
+use crate::show::card::lineage::{Lineage, LineageRun};
 use anyhow::{Context, anyhow, bail};
 use quorum_cluster::logging::notify;
 use quorum_core::config::{CacheSection, exported};
@@ -106,7 +105,7 @@ impl TrainedModel {
             }
             Self::Adapter(dir) => (dir, json!(stamp_files(dir)?)),
         };
-        let entry = root.join(digest_json(&identity));
+        let entry = root.join(format!("{:.16}", blake3::hash(identity.to_string().as_bytes()).to_hex()));
         // Messages and tables call the model by its folder's name.
         let model = entry.join(path.canonicalize()?.file_name().unwrap_or_default());
         quorum_cluster::private::create_dir(&entry).with_context(|| format!("cannot make {}", entry.display()))?;

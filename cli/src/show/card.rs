@@ -5,6 +5,7 @@ mod facts;
 pub(crate) mod fields;
 mod forgetting;
 pub(crate) mod licence;
+pub(crate) mod lineage;
 mod method;
 mod pages;
 mod recipe;
@@ -17,7 +18,7 @@ pub use facts::{Facts, RowText};
 pub use results::sharpening;
 pub(crate) use results::{ENOUGH_RETAINED, describe_rounding_loss};
 
-use crate::models::lineage::{LABEL_FREE, LineageRun};
+use crate::show::card::lineage::{LABEL_FREE, LineageRun};
 use method::describe_method;
 use quorum_core::config::{ObjectiveKind, RunConfig};
 use quorum_core::text::count;

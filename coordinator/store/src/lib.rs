@@ -8,6 +8,5 @@ pub mod ledger;
 pub mod mirror;
 pub mod opening;
 pub mod record;
-pub mod row_keys;
 pub mod rundir;
 pub mod upgrade;

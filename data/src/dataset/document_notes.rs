@@ -2,7 +2,7 @@
 
 use super::documents::Deferred;
 use super::name::quoted;
-use super::stored::Page;
+use super::stored::DocumentPage;
 use super::{Dataset, OpenOptions};
 use crate::record::{ImageBytes, Record};
 use quorum_core::text::count;
@@ -27,11 +27,11 @@ pub(super) fn describe_documents(records: &[Record], options: &OpenOptions) -> V
     lines.into_iter().flatten().collect()
 }
 
-fn list_pages(records: &[Record]) -> impl Iterator<Item = &Page> {
+fn list_pages(records: &[Record]) -> impl Iterator<Item = &DocumentPage> {
     records.iter().flat_map(|record| &record.images).filter_map(ImageBytes::page)
 }
 
-fn name_document(page: &Page) -> String {
+fn name_document(page: &DocumentPage) -> String {
     quoted(page.document.path.as_deref().unwrap_or("a document"))
 }
 
@@ -40,7 +40,7 @@ fn count_pages(records: &[Record], options: &OpenOptions) -> Option<String> {
     let mut page_counts = HashMap::new();
     let mut read = HashSet::new();
     for image in records.iter().flat_map(|record| &record.images) {
-        if let Some(Page { document, page_count: Some(page_count), .. }) = image.page() {
+        if let Some(DocumentPage { document, page_count: Some(page_count), .. }) = image.page() {
             page_counts.insert((&document.path, document.hash()), u64::from(*page_count));
             read.insert((&document.path, image.hash()));
         }

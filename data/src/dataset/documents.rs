@@ -7,7 +7,7 @@
 
 use super::OpenOptions;
 use super::name::quoted;
-use super::stored::{Page, StoredImage};
+use super::stored::{DocumentPage, StoredImage};
 use crate::decode::{DecodeError, Limits};
 use crate::error::DataError;
 use crate::fault::Fault;
@@ -196,7 +196,7 @@ impl<'a> Document<'a> {
 
     fn make_image(&self, page: &SelectedPage, name: Option<String>, stands_alone: bool) -> Result<ImageBytes, Fault> {
         let unclear_fields = self.unclear_fields.iter().filter(|field| field.page == page.number);
-        let mut origin = Page {
+        let mut origin = DocumentPage {
             document: self.file.clone(),
             number: page.number,
             page_count: (!self.is_photograph).then_some(self.page_count),
@@ -232,7 +232,7 @@ impl<'a> Document<'a> {
     }
 }
 
-impl Page {
+impl DocumentPage {
     /// Renders it, or finds it in the cache. `None` if it was rendered when its data set was opened.
     pub(crate) fn render_on_demand(&self, demand: Demand) -> Option<Result<PageFile, DataError>> {
         let rendered = match self.deferred.as_ref()? {

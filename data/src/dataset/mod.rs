@@ -75,7 +75,7 @@ pub use name::folded as fold_column_name;
 pub use options::{ImageCheck, OpenOptions};
 pub use rows::SourceRow;
 pub use select::select_files;
-pub(crate) use stored::Page;
+pub(crate) use stored::DocumentPage;
 pub use stored::StoredImage;
 pub use typed_values::unwrap_typed_cell;
 pub use unusable::{NO_LABELLED_FIELD, skips_too_many};

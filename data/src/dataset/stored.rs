@@ -28,13 +28,13 @@ pub struct StoredImage {
     /// Its row, unless the file is the image.
     pub(super) row: AssertUnwindSafe<Option<Reread>>,
     /// Set if it was rendered from a document. `file` is then in the cache.
-    pub(crate) page: Option<Box<Page>>,
+    pub(crate) page: Option<Box<DocumentPage>>,
     /// Set if it is known only from a run's accepted rows. Its size and dimensions then mean nothing.
     pub(super) finder: AssertUnwindSafe<Option<Arc<ImageFinder>>>,
 }
 
 /// Where a rendered page comes from.
-pub(crate) struct Page {
+pub(crate) struct DocumentPage {
     pub document: ImageBytes,
     /// From 1.
     pub number: u32,

@@ -114,7 +114,7 @@ def has_flash_kernel(query: Tensor) -> bool:
     width = query.shape[-1]
     is_new_gpu = query.is_cuda and torch.cuda.get_device_capability(query.device) >= (8, 0)
     # Consumer cards lack the shared memory for wider heads.
-    return is_new_gpu and query.dtype == torch.bfloat16 and width % 8 == 0 and width <= 192
+    return bool(is_new_gpu and query.dtype == torch.bfloat16 and width % 8 == 0 and width <= 192)
 
 
 def _join(parts: Sequence[range], device: torch.device) -> Tensor:

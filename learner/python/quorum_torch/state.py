@@ -2,6 +2,7 @@
 
 import math
 import mmap
+import platform
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -34,7 +35,8 @@ def allocate_on_host(shards: list[Tensor], device: torch.device) -> list[Tensor]
     """
     sizes = [shard.numel() for shard in shards]
     memory = torch.frombuffer(mmap.mmap(-1, torch.float32.itemsize * max(1, sum(sizes))), dtype=torch.float32)
-    if device.type == "cuda":
+    # WSL pins only a little.
+    if device.type == "cuda" and "microsoft" not in platform.release().lower():
         torch.cuda.check_error(torch.cuda.cudart().cudaHostRegister(memory.data_ptr(), memory.nbytes, 0))
     return [part.view_as(shard) for part, shard in zip(memory[: sum(sizes)].split(sizes), shards, strict=True)]
 

@@ -1,18 +1,15 @@
 //! On-disk copies of weight versions. This worker's servers share one copy per version, which lasts while any of them
 //! uses it.
 
-use crate::options::host;
+use super::worker_dir::WorkerDir;
 use anyhow::Context;
 use std::collections::HashMap;
-use std::fs::{self, DirBuilder, File};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// Name prefix of the directories that workers create.
 const DIR_PREFIX: &str = "quorum-engine-";
-/// Lock file that the owning worker holds while it is alive.
-const LOCK_FILE: &str = "owner";
 
 /// The files of one version, removed on drop.
 pub struct WeightsCopy {
@@ -47,48 +44,6 @@ struct CopiesState {
     next_number: u64,
 }
 
-/// This worker's private directory. It has the first free number, so that the next run's model gets the same path, by
-/// which vLLM finds what it has compiled.
-struct WorkerDir {
-    dir: PathBuf,
-    _lock: File,
-}
-
-impl WorkerDir {
-    fn create(root: &Path) -> std::io::Result<Self> {
-        fs::create_dir_all(root)?;
-        remove_abandoned(root);
-        let name = |n: u32| root.join(format!("{DIR_PREFIX}{}-{n}", host()));
-        // A server under another account reads the copies through an `--engine-dir` that has the setgid bit.
-        let is_shared = root != std::env::temp_dir() && root.metadata()?.permissions().mode() & 0o2000 != 0;
-        let mode = if is_shared { 0o750 } else { 0o700 };
-        let mut n = 0;
-        let dir = loop {
-            match DirBuilder::new().mode(mode).create(name(n)) {
-                Ok(()) => break name(n),
-                Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => n += 1,
-                Err(e) => return Err(e),
-            }
-        };
-        // A free lock under its final name would look abandoned.
-        let draft = dir.join("draft");
-        let lock = File::create(&draft)?;
-        lock.lock()?;
-        fs::rename(draft, dir.join(LOCK_FILE))?;
-        Ok(Self { dir, _lock: lock })
-    }
-}
-
-impl Drop for WorkerDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(self.dir.join(LOCK_FILE));
-        if fs::remove_dir(&self.dir).is_err() {
-            // A server still uses a copy. Restore the lock file so that the next worker cleans up.
-            let _ = File::create(self.dir.join(LOCK_FILE));
-        }
-    }
-}
-
 impl Copies {
     /// Copies will be stored under `dir`. Nothing is written yet.
     pub fn new(dir: &Path) -> Self {
@@ -112,7 +67,7 @@ impl Copies {
 
         let worker_dir = match state.worker_dir.take() {
             Some(worker_dir) => worker_dir,
-            None => WorkerDir::create(&self.root).with_context(|| self.root.display().to_string())?,
+            None => WorkerDir::create(&self.root, DIR_PREFIX).with_context(|| self.root.display().to_string())?,
         };
         let parent = worker_dir.dir.join(state.next_number.to_string());
         state.worker_dir = Some(worker_dir);
@@ -127,24 +82,13 @@ impl Copies {
     }
 }
 
-/// Removes directories left by killed workers, recognized by their free locks.
-fn remove_abandoned(root: &Path) {
-    let Ok(entries) = fs::read_dir(root) else { return };
-    for entry in entries.flatten() {
-        if !entry.file_name().to_string_lossy().starts_with(DIR_PREFIX) {
-            continue;
-        }
-        let Ok(lock) = File::open(entry.path().join(LOCK_FILE)) else { continue };
-        // If the lock has lost its name, another worker has removed the directory, and may have taken its place.
-        if lock.try_lock().is_ok() && lock.metadata().is_ok_and(|file| file.nlink() > 0) {
-            let _ = fs::remove_dir_all(entry.path());
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::worker_dir::LOCK_FILE;
     use super::*;
+    use crate::options::host;
+    use std::fs::File;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn the_next_worker_gives_a_model_the_same_path() {

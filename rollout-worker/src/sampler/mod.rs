@@ -16,6 +16,7 @@ mod transfer;
 mod trial;
 mod versions;
 mod vllm;
+mod worker_dir;
 
 pub use copies::Copies;
 pub use dialect::ServerKind;

@@ -2,16 +2,15 @@
 
 use super::dialect::ServerKind;
 use super::needs::{Needs, complete_command, takes_seed, takes_socket};
+use super::worker_dir::WorkerDir;
 use quorum_cluster::process::Child;
 use quorum_core::seed::Stream;
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::time::Instant;
 
 /// The environment variable with the server's API key.
@@ -20,6 +19,8 @@ const KEY_VARIABLE: &str = "QUORUM_ENGINE_KEY";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a previous server may take to release the address.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// A socket's path has at most 107 bytes, for which a cluster's `TMPDIR` is often too long.
+const SOCKET_ROOT: &str = "/tmp";
 /// vLLM's seed must fit a signed 32-bit number.
 const SEEDS: u64 = 1 << 31;
 /// Launches allowed without a completed batch in between.
@@ -47,7 +48,7 @@ struct Launch {
     /// As [`Needs::partial_updates`].
     partial_updates: bool,
     /// The private folder of its Unix socket, unless it listens on a port. vLLM's key does not guard its weights.
-    socket_dir: Option<TempDir>,
+    socket_dir: Option<WorkerDir>,
     /// With the number of earlier `launches`, these give its seed, if it takes one.
     seed_parts: Option<[u64; 2]>,
     launches: AtomicU64,
@@ -211,15 +212,18 @@ impl Drop for Program {
         if let Some(child) = self.state().child.take() {
             child.detach();
         }
+        if let Some(socket) = self.socket() {
+            let _ = std::fs::remove_file(socket);
+        }
     }
 }
 
-fn create_socket_dir() -> std::io::Result<TempDir> {
-    tempfile::Builder::new().prefix("quorum-").permissions(std::fs::Permissions::from_mode(0o700)).tempdir()
+fn create_socket_dir() -> std::io::Result<WorkerDir> {
+    WorkerDir::create(SOCKET_ROOT.as_ref(), "quorum-socket-")
 }
 
-fn locate_socket(dir: &TempDir) -> PathBuf {
-    dir.path().join("socket")
+fn locate_socket(dir: &WorkerDir) -> PathBuf {
+    dir.dir.join("socket")
 }
 
 /// Waits until nothing listens at `url`.
@@ -274,6 +278,9 @@ impl Launch {
         shell.envs([("VLLM_SERVER_DEV_MODE", "1"), ("VLLM_ALLOW_RUNTIME_LORA_UPDATING", "1")]);
         // The front end in Rust lacks some of the routes.
         shell.envs([("VLLM_NO_USAGE_STATS", "1"), ("VLLM_USE_RUST_FRONTEND", "0")]);
+        if std::env::var_os("VLLM_RPC_BASE_PATH").is_none() {
+            shell.env("VLLM_RPC_BASE_PATH", SOCKET_ROOT);
+        }
         if *partial_updates {
             // By default, vLLM refuses an update that lacks some of the model's tensors.
             shell.env("VLLM_RELOAD_MODE", "layerwise");
@@ -288,6 +295,7 @@ impl Launch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]
     async fn it_is_started_again_only_after_it_has_answered() {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// The folders of the crates that have several, each using only those before it.
 const FOLDERS: [(&str, &[&str]); 4] = [
-    ("coordinator/store/src", &["ledger", "rundir", "record", "mirror", "findings"]),
+    ("coordinator/store/src", &["ledger", "rundir", "record", "opening", "mirror", "findings"]),
     ("coordinator/src", &["authority", "weights", "launcher", "run", "web", "service", "trace"]),
     ("cli/preflight/src", &["prepare", "plan"]),
     (
@@ -24,6 +24,8 @@ const FOLDERS: [(&str, &[&str]); 4] = [
         ],
     ),
 ];
+/// What belongs to no layer. `upgrade` converts what each layer has stored, when that layer opens it.
+const UNLAYERED: [&str; 3] = ["lib.rs", "main.rs", "upgrade"];
 /// The folders that hold crates.
 const PARENTS: [&str; 4] = ["", "coordinator", "labelling", "cli"];
 /// Sizes are in characters without white space, so that packing code into fewer lines gains nothing.
@@ -62,7 +64,7 @@ fn folders_use_each_other_in_one_direction() {
             }
         }
         let names = std::fs::read_dir(&src).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let listed = |name: &str| folders.contains(&name) || ["lib.rs", "main.rs"].contains(&name);
+        let listed = |name: &str| folders.contains(&name) || UNLAYERED.contains(&name);
         wrong.extend(names.filter(|name| !listed(name)).map(|name| format!("{name} is in no listed folder")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

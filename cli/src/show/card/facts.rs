@@ -1,6 +1,6 @@
 //! What a model card says about a run.
 
-use crate::models::lineage::Lineage;
+use crate::show::card::lineage::Lineage;
 use quorum_core::health::rollback::Rollback;
 use quorum_votes::evaluate::{EvalMetrics, Gains};
 use quorum_votes::forgetting::Forgetting;

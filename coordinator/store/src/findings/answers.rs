@@ -1,6 +1,7 @@
 //! The answers that a run has stored of its start model and of its trained models, and the rows that they are about.
 
 use crate::ledger::{Browser, Contradiction, LedgerError};
+use crate::opening::list_viewing_options;
 use crate::rundir::RunDirError;
 use crate::rundir::compared_answers::ComparedAnswers;
 use quorum_core::TaskKind;
@@ -100,7 +101,8 @@ impl<'a> AnswerReader<'a> {
             }
             Origin::Comparison => {
                 let digest = self.find_digest(set.step)?;
-                let (answers, compared) = ComparedAnswers::load(self.dir, set.step, &digest, &self.inputs.config.data)?;
+                let options = list_viewing_options(&self.inputs.config.data);
+                let (answers, compared) = ComparedAnswers::load(self.dir, set.step, &digest, &options)?;
                 rows.compared = compared.map(Arc::new);
                 (answers.start, answers.trained)
             }

@@ -6,6 +6,7 @@ mod field_metrics;
 pub mod hook;
 pub mod images;
 pub mod lines;
+pub mod row_keys;
 pub mod shared;
 pub mod skipped;
 pub mod step_metrics;

@@ -3,10 +3,8 @@
 use super::compared::{COMPARE, Weights};
 use super::error::{RunDirError, io_error};
 use super::files::{replace, replace_with};
-use crate::opening::list_viewing_options;
-use quorum_core::config::DataSection;
-use quorum_data::Dataset;
 use quorum_data::dataset::{AcceptedRows, AcceptedWriter};
+use quorum_data::{Dataset, OpenOptions};
 use quorum_votes::changes::RowAnswer;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -59,14 +57,13 @@ impl ComparedAnswers {
         run_dir: &Path,
         step: u64,
         weights_sha256: &str,
-        section: &DataSection,
+        options: &OpenOptions,
     ) -> Result<(Self, Option<AcceptedRows>), RunDirError> {
         let file = run_dir.join(COMPARE).join(name_files(step, weights_sha256)).with_extension("json");
         let parsed = fs::read(&file).and_then(|json| Ok(serde_json::from_slice(&json)?));
         let answers: Self = parsed.map_err(io_error(&file, "read"))?;
-        let options = list_viewing_options(section);
         let rows =
-            AcceptedRows::open(&file.with_extension("zip"), &answers.rows_digest, answers.data.as_ref(), &options);
+            AcceptedRows::open(&file.with_extension("zip"), &answers.rows_digest, answers.data.as_ref(), options);
         Ok((answers, rows.ok()))
     }
 }

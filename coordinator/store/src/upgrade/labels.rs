@@ -2,7 +2,7 @@
 
 use super::PastRun;
 use super::release::may_be_same_question;
-use crate::row_keys::{RowIndex, RowKey};
+use crate::record::row_keys::{RowIndex, RowKey};
 use quorum_core::RunConfig;
 use quorum_data::schema::{CellNumber, Schema};
 use quorum_data::{Dataset, IMAGE_PLACEHOLDER, ImageBytes, Record};

@@ -4,7 +4,7 @@ use super::release::may_be_same_question;
 use super::{LOADER, PastRun};
 use crate::ledger::ROW_KEYS;
 use crate::opening::{PrepareError, open_to_look};
-use crate::row_keys::{RowIndex, RowKey};
+use crate::record::row_keys::{RowIndex, RowKey};
 use crate::rundir::journal::{read_lines, write_lines};
 use crate::rundir::{CONFIG, LEDGER, RunDirError, is_untouched, reviewed};
 use quorum_core::TaskKind;

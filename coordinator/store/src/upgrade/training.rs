@@ -4,7 +4,7 @@ use super::release::{FileTimes, is_of_earlier_release, mark_release};
 use super::{LOADER, PastRun, match_labelled_rows};
 use crate::ledger::{Browser, History, Ledger, ROW_KEYS, Write};
 use crate::opening::PrepareError;
-use crate::row_keys::{RowIndex, RowKey};
+use crate::record::row_keys::{RowIndex, RowKey};
 use crate::rundir::{LEDGER, RunDir};
 use quorum_core::config::sources;
 use quorum_core::text::count;

@@ -1,6 +1,6 @@
 //! Reads a file and its overrides, and translates the keys of EasyR1, MM-UPT, verl and TRL among them.
 //!
-//! Each of their keys is translated by the table in `aliases.rs`, listed as having no effect, or refused by name.
+//! Each of their keys is translated by the table in `aliases/`, listed as having no effect, or refused by name.
 //! Quorum's own keys may stand beside theirs. A trainer's defaults come only with its YAML, or with its key for the
 //! model or the training data.
 

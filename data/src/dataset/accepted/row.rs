@@ -1,7 +1,7 @@
 //! A row as a run stores it. Its paths are relative to the data's folder, so that the data may move.
 
 use super::images::ImageFinder;
-use crate::dataset::{Dataset, Page, StoredImage};
+use crate::dataset::{Dataset, DocumentPage, StoredImage};
 use crate::record::{ImageBytes, Record};
 use serde::{Deserialize, Serialize};
 use std::panic::AssertUnwindSafe;
@@ -53,7 +53,7 @@ pub(super) struct ImageEntry {
     page: Option<Box<PageEntry>>,
 }
 
-/// As [`Page`].
+/// As [`DocumentPage`].
 #[derive(Serialize, Deserialize)]
 struct PageEntry {
     document: ImageEntry,
@@ -118,7 +118,7 @@ impl ImageEntry {
     }
 
     fn into_image(self, data_file: &str, finder: &Arc<ImageFinder>) -> ImageBytes {
-        let page = self.page.map(|page| Page {
+        let page = self.page.map(|page| DocumentPage {
             document: page.document.into_image(data_file, finder),
             number: page.number,
             page_count: page.page_count,

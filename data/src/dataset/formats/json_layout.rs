@@ -15,9 +15,9 @@ use std::ops::Range;
 const OF_IMAGES: [&str; 3] = ["bytes", "path", "url"];
 const OF_PARTS: [&str; 5] = ["type", "text", "image", "image_url", "url"];
 
-pub(super) enum Layout {
+pub(super) enum JsonLayout {
     Lines,
-    List(Vec<Item>),
+    List(Vec<ListItem>),
     /// One object with something else than just a list of records. It may be the only line of a file of lines.
     Object {
         has_records: bool,
@@ -27,7 +27,7 @@ pub(super) enum Layout {
 
 /// Where an item of a list is.
 #[derive(Clone)]
-pub(super) struct Item {
+pub(super) struct ListItem {
     /// Counted from 1.
     pub line: u64,
     pub range: Range<u64>,
@@ -37,25 +37,25 @@ pub(super) struct Item {
 ///
 /// # Errors
 /// The file cannot be read, or it begins a list and is not valid JSON.
-pub(super) fn find_layout(text: &TextFile) -> Result<Layout, serde_json::Error> {
+pub(super) fn find_layout(text: &TextFile) -> Result<JsonLayout, serde_json::Error> {
     let mut reader = text.reader(0).map_err(serde_json::Error::io)?;
     let start = reader.fill_buf().map_err(serde_json::Error::io)?.trim_ascii_start();
     let is_object = start.starts_with(b"{");
     let is_list = start.starts_with(b"[") && matches!(start[1..].trim_ascii_start().first(), Some(b'{' | b']'));
 
-    let position = Position::default();
+    let position = ReadPosition::default();
     let mut parser = serde_json::Deserializer::from_reader(Tracked { reader, position: &position, is_in_word: false });
     let found = Finder { text, position: &position }.deserialize(&mut parser);
     match found.and_then(|layout| parser.end().map(|()| layout)) {
         Ok(layout) if is_list || is_object => Ok(layout),
         Err(error) if is_list => Err(error),
-        _ => Ok(Layout::Lines),
+        _ => Ok(JsonLayout::Lines),
     }
 }
 
 /// How far the parser has read.
 #[derive(Default)]
-struct Position {
+struct ReadPosition {
     offset: Cell<u64>,
     line_breaks: Cell<u64>,
 }
@@ -64,7 +64,7 @@ struct Position {
 /// length. So do such words in strings, whose content plays no part here.
 struct Tracked<'a, R> {
     reader: R,
-    position: &'a Position,
+    position: &'a ReadPosition,
     is_in_word: bool,
 }
 
@@ -84,17 +84,17 @@ impl<R: Read> Read for Tracked<'_, R> {
 }
 
 /// Locates one item of a list.
-struct Locator<'a>(&'a Position);
+struct Locator<'a>(&'a ReadPosition);
 
 impl<'de> DeserializeSeed<'de> for Locator<'_> {
-    type Value = Item;
+    type Value = ListItem;
 
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Item, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<ListItem, D::Error> {
         // The parser has seen the item's first byte.
         let start = self.0.offset.get() - 1;
         let line = self.0.line_breaks.get() + 1;
         parser.deserialize_ignored_any(IgnoredAny)?;
-        Ok(Item { line, range: start..self.0.offset.get() })
+        Ok(ListItem { line, range: start..self.0.offset.get() })
     }
 }
 
@@ -102,12 +102,12 @@ impl<'de> DeserializeSeed<'de> for Locator<'_> {
 #[derive(Clone, Copy)]
 struct Finder<'a> {
     text: &'a TextFile,
-    position: &'a Position,
+    position: &'a ReadPosition,
 }
 
 impl Finder<'_> {
     /// Whether an item is an object, and no turn of a conversation and no image.
-    fn is_record(&self, item: &Item) -> bool {
+    fn is_record(&self, item: &ListItem) -> bool {
         let Ok(bytes) = self.text.read_range(&item.range) else { return false };
         let Ok(object) = nan::read(Keys::All, &bytes) else { return false };
         let has_only = |keys: &[&str]| object.0.keys().all(|key| keys.contains(&key.as_str()));
@@ -117,9 +117,9 @@ impl Finder<'_> {
 }
 
 impl<'de> DeserializeSeed<'de> for Finder<'_> {
-    type Value = Layout;
+    type Value = JsonLayout;
 
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Layout, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<JsonLayout, D::Error> {
         parser.deserialize_any(self)
     }
 }
@@ -127,14 +127,14 @@ impl<'de> DeserializeSeed<'de> for Finder<'_> {
 /// Implements the visits of plain values.
 macro_rules! ignore_values {
     ($($visit:ident($($kind:ty)?)),*) => {
-        $(fn $visit<E>(self $(, _: $kind)?) -> Result<Layout, E> {
-            Ok(Layout::Lines)
+        $(fn $visit<E>(self $(, _: $kind)?) -> Result<JsonLayout, E> {
+            Ok(JsonLayout::Lines)
         })*
     };
 }
 
 impl<'de> Visitor<'de> for Finder<'_> {
-    type Value = Layout;
+    type Value = JsonLayout;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("JSON")
@@ -142,15 +142,15 @@ impl<'de> Visitor<'de> for Finder<'_> {
 
     ignore_values!(visit_unit(), visit_bool(bool), visit_i64(i64), visit_u64(u64), visit_f64(f64), visit_str(&str));
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Layout, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<JsonLayout, A::Error> {
         let mut items = Vec::new();
         while let Some(item) = list.next_element_seed(Locator(self.position))? {
             items.push(item);
         }
-        Ok(Layout::List(items))
+        Ok(JsonLayout::List(items))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Layout, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<JsonLayout, A::Error> {
         let first_line = self.position.line_breaks.get();
         let mut keys = 0;
         let mut objects = 0;
@@ -158,17 +158,17 @@ impl<'de> Visitor<'de> for Finder<'_> {
         while object.next_key::<IgnoredAny>()?.is_some() {
             keys += 1;
             match object.next_value_seed(self)? {
-                Layout::List(items) if items.first().is_some_and(|first| self.is_record(first)) => {
+                JsonLayout::List(items) if items.first().is_some_and(|first| self.is_record(first)) => {
                     records.get_or_insert(items);
                 }
-                Layout::Object { .. } => objects += 1,
+                JsonLayout::Object { .. } => objects += 1,
                 _ => {}
             }
         }
         let is_keyed_by_id = keys > 1 && objects == keys;
         Ok(match records {
-            Some(items) if keys == 1 => Layout::List(items),
-            _ => Layout::Object {
+            Some(items) if keys == 1 => JsonLayout::List(items),
+            _ => JsonLayout::Object {
                 has_records: records.is_some() || is_keyed_by_id,
                 is_one_line: self.position.line_breaks.get() == first_line,
             },

@@ -1,6 +1,6 @@
 //! JSON: one object a line, or one list of objects, which may be all that an object holds.
 
-use super::json_layout::{Item, Layout, find_layout};
+use super::json_layout::{JsonLayout, ListItem, find_layout};
 use super::lines::Lines;
 use super::object::Keys;
 use super::text_file::TextFile;
@@ -22,7 +22,7 @@ const SCHEMA_OBJECTS: usize = 100;
 
 struct Json {
     text: Arc<TextFile>,
-    layout: Layout,
+    layout: JsonLayout,
     /// Longest object, bytes.
     max: u64,
 }
@@ -45,7 +45,7 @@ pub(super) fn open(path: &Path, options: &OpenOptions) -> Opened {
         reason: error.to_string(),
     };
     let layout = find_layout(&text).map_err(damaged)?;
-    if matches!(layout, Layout::Object { is_one_line: false, .. }) {
+    if matches!(layout, JsonLayout::Object { is_one_line: false, .. }) {
         return Err(DataError::OneObject { path: path.to_owned() });
     }
     let json = Json { text, layout, max: options.max_row_bytes() };
@@ -69,9 +69,9 @@ impl Json {
     /// Objects of a list, or lines that are not blank.
     fn objects(&self) -> io::Result<Box<dyn Iterator<Item = io::Result<Unparsed>> + '_>> {
         let mut reader = self.text.reader(0)?;
-        if let Layout::List(items) = &self.layout {
+        if let JsonLayout::List(items) = &self.layout {
             let mut offset = 0;
-            return Ok(Box::new((0..).zip(items).map(move |(number, Item { line, range })| {
+            return Ok(Box::new((0..).zip(items).map(move |(number, ListItem { line, range })| {
                 let length = range.end - range.start;
                 let mut text = None;
                 if length <= self.max {
@@ -118,7 +118,7 @@ impl TableReader for Json {
     }
 
     fn explain(&self) -> Option<DataError> {
-        let has_records = matches!(self.layout, Layout::Object { has_records: true, .. });
+        let has_records = matches!(self.layout, JsonLayout::Object { has_records: true, .. });
         has_records.then(|| DataError::OneObject { path: self.text.path.clone() })
     }
 }

@@ -140,7 +140,7 @@ impl Parquet {
     }
 
     /// Fails if a column has a compression that the crate was built without.
-    fn select(&self, projection: &Projection) -> Result<Columns, DataError> {
+    fn select(&self, projection: &Projection) -> Result<SelectedColumns, DataError> {
         let mut leaves = Vec::new();
         for (name, _) in projection {
             let own = find_leaves(self.metadata.parquet_schema(), name);
@@ -154,7 +154,7 @@ impl Parquet {
             }
             leaves.extend(own);
         }
-        Ok(Columns {
+        Ok(SelectedColumns {
             path: self.path.clone(),
             metadata: self.metadata.clone(),
             largest_page: self.largest_page.clone(),
@@ -176,7 +176,7 @@ fn find_leaves(schema: &SchemaDescriptor, name: &str) -> Vec<usize> {
 }
 
 /// Some columns of a file, which can be read at any time.
-struct Columns {
+struct SelectedColumns {
     path: PathBuf,
     metadata: ArrowReaderMetadata,
     largest_page: Arc<AtomicU64>,
@@ -184,12 +184,12 @@ struct Columns {
     leaves: Vec<usize>,
 }
 
-type Rows = Box<dyn Iterator<Item = io::Result<Cell>> + Send>;
+type RowReader = Box<dyn Iterator<Item = io::Result<Cell>> + Send>;
 
 struct Cursor {
-    columns: Arc<Columns>,
+    columns: Arc<SelectedColumns>,
     group: usize,
-    rows: Rows,
+    rows: RowReader,
     /// The index of `row`.
     at: usize,
     row: Cell,
@@ -201,9 +201,9 @@ static CURSOR: Mutex<Option<Cursor>> = Mutex::new(None);
 /// The cursor reads on to a row that is at most so far ahead.
 const NEAR: usize = 32;
 
-impl Columns {
+impl SelectedColumns {
     /// The rows of a row group, from the index `first` on.
-    fn read(self: &Arc<Self>, group: usize, first: usize) -> io::Result<Rows> {
+    fn read(self: &Arc<Self>, group: usize, first: usize) -> io::Result<RowReader> {
         let stored = self.metadata.metadata().row_group(group);
         let bytes: i64 = self.leaves.iter().map(|&leaf| stored.column(leaf).uncompressed_size()).sum();
         let batch_rows = (BATCH_BYTES.saturating_mul(stored.num_rows()) / bytes.max(1)).clamp(1, BATCH_ROWS);

@@ -2,7 +2,7 @@
 
 mod voters;
 
-pub use quorum_store::row_keys::{RowIndex, RowKey};
+pub use quorum_store::record::row_keys::{RowIndex, RowKey};
 pub use voters::{ModelFiles, VoterKey};
 
 use crate::labels_table::Table;

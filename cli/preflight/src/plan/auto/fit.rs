@@ -26,6 +26,8 @@ const LORA_RATE_FACTOR: f64 = 10.0;
 const MIN_LORA_RATE: f64 = 9e-6;
 /// The prompts per step of an alternative, if the images of a whole step do not fit in RAM.
 const SMALL_STEP: u32 = 8;
+/// The tiles that SmolVLM cuts from a usual photograph.
+const PHOTOGRAPH_TILES: u64 = 13;
 /// The prompt limit of an alternative with smaller images.
 const SHORT_PROMPT: u64 = 1024;
 
@@ -203,11 +205,12 @@ impl Fitter<'_> {
             // The images make another number of tokens, so assume the most.
             let tokens = if limit > 0 { limit } else { demand.prompt.longest_tokens };
             let patches = tokens * model.shapes.vision.map_or(0, |vision| vision.merge);
+            let tile = model.shapes.vision.and_then(|vision| vision.tile);
             demand.prompt = PromptSize {
                 longest_tokens: tokens,
                 usual_tokens: tokens,
                 longest_patches: patches,
-                usual_patches: patches,
+                usual_patches: tile.map_or(patches, |tile| patches.min(PHOTOGRAPH_TILES * tile)),
             };
         }
         Ok(demand)

@@ -91,7 +91,7 @@ fn every_alternative_fits() {
     ];
     for (model, set, hardware, smaller, change) in cases {
         let shortfall = choose_for(model, set, hardware).shortfall.unwrap();
-        let alternative = shortfall.alternative.unwrap();
+        let alternative = shortfall.alternative.expect(&shortfall.reason);
         assert_eq!(alternative.model, smaller, "{}", shortfall.reason);
         assert!(alternative.settings.iter().any(|setting| setting == change), "{alternative:?}");
         let changed: Vec<&str> = set.iter().copied().chain(alternative.settings.iter().map(String::as_str)).collect();

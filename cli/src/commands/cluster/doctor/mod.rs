@@ -65,13 +65,15 @@ pub(crate) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<E
             report.add(trial.run_checks());
         }
     }
+    // If only a server fails, training quotes its log.
+    let can_learn = !report.checks.iter().any(Check::has_failed);
     // Run these last and on their own, because a starting server measures the free GPU memory.
     report.add(check_engines(run, deadline));
     if uses_auto && run.serves_any_model() && run.uses_vllm() {
-        if report.checks.iter().any(Check::has_failed) {
-            report.add([Check::skipped("training", "another check fails already")]);
-        } else {
+        if can_learn {
             report.add(TrainingTrial { run, device: &devices[0], dir: &scratch.0, deadline }.run_checks());
+        } else {
+            report.add([Check::skipped("training", "the learner fails already")]);
         }
     }
 

@@ -13,8 +13,10 @@ use std::process::Command;
 const TOLERANCE: f64 = 0.1;
 /// The lines of each log that are quoted after a failure.
 const QUOTED_LINES: usize = 20;
-const RUN_SETTINGS: [&str; 13] = [
+const RUN_SETTINGS: [&str; 15] = [
     "learner.backend=torch",
+    "train.precision=bf16",
+    "train.checkpointing=true",
     "run.steps=2",
     "rollout.prompts_per_step=4",
     "rollout.reward=random",
@@ -30,14 +32,14 @@ const RUN_SETTINGS: [&str; 13] = [
 ];
 
 /// What a run trains, and so what its server must load.
-struct Method {
+struct TrainedPart {
     name: &'static str,
     settings: &'static [&'static str],
 }
 
-const METHODS: [Method; 2] = [
-    Method { name: "adapters", settings: &["train.lora.rank=8", "optim.learning_rate=3e-2"] },
-    Method { name: "all weights", settings: &["optim.learning_rate=3e-3"] },
+const TRAINED_PARTS: [TrainedPart; 2] = [
+    TrainedPart { name: "adapters", settings: &["train.lora.rank=8", "optim.learning_rate=3e-2"] },
+    TrainedPart { name: "all weights", settings: &["optim.learning_rate=3e-3"] },
 ];
 
 /// Runs with the first server of `run`, and a learner on `device`.
@@ -50,26 +52,27 @@ pub(super) struct TrainingTrial<'a> {
 
 impl TrainingTrial<'_> {
     pub fn run_checks(&self) -> Vec<Check> {
-        METHODS.iter().map(|method| Check::new(&format!("training {}", method.name), self.train(method))).collect()
+        TRAINED_PARTS.iter().map(|part| Check::new(&format!("training {}", part.name), self.train(part))).collect()
     }
 
-    fn train(&self, method: &Method) -> Finding {
-        let dir = self.dir.join(method.name.replace(' ', "-"));
-        let mut command = self.make_command(method, &dir).map_err(|e| e.to_string())?;
+    fn train(&self, part: &TrainedPart) -> Finding {
+        let dir = self.dir.join(part.name.replace(' ', "-"));
+        let mut command = self.make_command(part, &dir).map_err(|e| e.to_string())?;
         self.deadline.run(&mut command).map_err(|problem| problem + &quote_logs(&dir))?;
         let metrics = fs::read_to_string(dir.join("metrics.jsonl")).map_err(|e| e.to_string())?;
         let read_mismatch = |line: &str| serde_json::from_str::<Value>(line).ok()?["mismatch_nats_mean"].as_f64();
         judge(&Vec::from_iter(metrics.lines().filter_map(read_mismatch)))
     }
 
-    fn make_command(&self, method: &Method, dir: &Path) -> std::io::Result<Command> {
+    fn make_command(&self, part: &TrainedPart, dir: &Path) -> std::io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--preset=digits-grpo", "--workers=1", "--progress=plain", "--colocate"]);
         command.args(["--learner-device", self.device]).arg("--out").arg(dir);
         command.args(self.run.engine_url.first().map(|url| format!("--engine-url={url}")));
         command.args(self.run.engine_launch.as_ref().map(|launch| format!("--engine-launch={launch}")));
-        command.args(self.run.engine_flags());
-        for setting in RUN_SETTINGS.iter().chain(method.settings) {
+        // NCCL would need a GPU of its own.
+        command.args(RunOptions { engine_nccl: None, ..self.run.clone() }.engine_flags());
+        for setting in RUN_SETTINGS.iter().chain(part.settings) {
             command.args(["--set", setting]);
         }
         command.env_remove("QUORUM_SET");
