@@ -54,7 +54,7 @@ TASKS = {
     "photographs": Task(SMOLVLM, "grocery", 256, 200),
     "photographs-500m": Task("HuggingFaceTB/SmolVLM-500M-Instruct", "grocery", 128, 128),
     "scienceqa": Task(SMOLVLM, "scienceqa", 128, 128),
-    "chartqa": Task(SMOLVLM, "chartqa", 32, 40),
+    "chartqa": Task(SMOLVLM, "chartqa", 32, 64),
 }
 
 
