@@ -26,11 +26,12 @@ def test_it_holds_the_executables_and_both_packages_and_nothing_else(checkout):
     assert {str(file) for file in files if file.parts[0] != ".."} == sources
 
 
-def test_only_the_extras_have_dependencies_and_they_are_the_backends(checkout):
+def test_the_only_dependencies_are_cloudpickle_and_those_of_the_backend(checkout):
     backend = tomllib.loads((checkout / "learner/python/pyproject.toml").read_text())["project"]
     expected = {Requirement(f"{line}; extra == 'torch'") for line in backend["dependencies"]}
     for_gpus = ["quorum-vlm[torch]", *backend["optional-dependencies"]["gpu"]]
     expected |= {Requirement(f"{line}; extra == 'gpu'") for line in for_gpus}
+    expected.add(Requirement("cloudpickle>=3"))
     assert set(map(Requirement, metadata.requires("quorum-vlm"))) == expected
     assert backend["version"] == metadata.version("quorum-vlm")
 

@@ -47,3 +47,9 @@ def test_an_object_in_the_place_of_a_tensor_runs_no_code(tmp_path: Path) -> None
     with pytest.raises(SetupError, match="BytesStorageMetadata"):
         load(tmp_path)
     assert not (tmp_path / "made").exists()
+
+
+def test_getattr_finds_only_the_members_of_enumerations(tmp_path: Path) -> None:
+    (tmp_path / ".metadata").write_bytes(pickle.dumps(Path("file").unlink))
+    with pytest.raises(SetupError, match="attribute unlink"):
+        load(tmp_path)

@@ -45,7 +45,7 @@ def plan(model, targets, precision, checkpointing):
     settings = [TORCH, f"model.path={model}", f"data.train={model}/data.jsonl", "data.tiles=false", "view.count=1"]
     settings += [f"rollout.group_size={RESPONSES}", f"rollout.max_new_tokens={RESPONSE_TOKENS}"]
     settings += [f"train.precision={precision}", f"train.checkpointing={str(checkpointing).lower()}"]
-    settings += [f"train.lora.rank={RANK}", f"train.lora.targets={json.dumps(targets)}"] if targets else []
+    settings += [f"train.lora.rank={RANK}", f"train.lora.targets={json.dumps(targets)}"] if targets else ["train.lora.rank=0"]
     return json.loads(coordinator("plan", "--json", "--device=1x80GB", *sets(*settings)).stdout)
 
 

@@ -1,6 +1,7 @@
 """Reads a checkpoint's `.metadata`, which is a pickle, without letting it run code."""
 
 import pickle
+from enum import EnumType
 from pathlib import Path
 from typing import Any
 
@@ -28,8 +29,17 @@ ALLOWED = {
 }
 
 
+def _find_member(kind: object, name: str) -> Any:
+    """Takes the place of `getattr`, by which Debian 12's Python pickles the member of an enumeration."""
+    if not isinstance(kind, EnumType) or name not in kind.__members__:
+        raise pickle.UnpicklingError(f"it reads the attribute {name}, which no checkpoint of Quorum needs")
+    return kind.__members__[name]
+
+
 class _Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == ("builtins", "getattr"):
+            return _find_member
         if name not in ALLOWED.get(module, ()):
             raise pickle.UnpicklingError(f"it names {module}.{name}, which no checkpoint of Quorum needs")
         return super().find_class(module, name)
