@@ -21,6 +21,8 @@ if "quorum_torch" in sys.orig_argv and "serve" in sys.orig_argv:
         return forward(rank, packs, **others)
     Rank.forward = record
 """
+# Random weights end no response, which the built-in rewards would all score 0.
+REWARD = "def score(completions, **_): return [sum(map(ord, str(text))) % 7 for text in completions]"
 METHODS = {
     "full": [],
     "frozen": ['train.freeze=["vision"]'],
@@ -30,7 +32,7 @@ METHODS = {
 
 def test_each_chosen_command_gives_a_valid_configuration(tmp_path, install_vllm, monkeypatch):  # noqa: F811
     commands = json.dumps(record_commands(tmp_path, install_vllm, monkeypatch))
-    subprocess.run([sys.executable, "-c", PARSE], input=commands, text=True, cwd=ROOT / "tests/torch", check=True, timeout=TIMEOUT)
+    subprocess.run([sys.executable, "-c", PARSE, "serve", "unused"], input=commands, text=True, cwd=ROOT / "tests/torch", check=True, timeout=TIMEOUT)
 
 
 @pytest.mark.parametrize("method", METHODS)
@@ -40,7 +42,11 @@ def test_weights_arrive_and_positions_agree(tmp_path, install_vllm, monkeypatch,
     (tmp_path / "sitecustomize.py").write_text(RECORD_PACKS.format(file=str(tmp_path / "packs")))
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     own = [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [1, 2]), "optim.learning_rate=1e-2"]
-    Run(tmp_path / "run", *own, *METHODS[method], "run.steps=2", flags=AUTO).finish().check_steps(2)
+    (tmp_path / "reward.py").write_text(REWARD)
+    own += ["rollout.reward=function", f"rollout.reward_functions=['{tmp_path}/reward.py:score']"]
+    run = Run(tmp_path / "run", *own, *METHODS[method], "run.steps=2", flags=AUTO)
+    run.finish().check_steps(2)
+    assert run.metrics()[0]["grad_norm"] > 0.01
     assert len(events(tmp_path, "start")) == 1
 
     weights = events(tmp_path, "weights")
