@@ -36,7 +36,7 @@ stop
 QUORUM_BIN=$bin node target/page/endings.mjs "$dir" "${1:-}"
 
 # The members are started here, because a coordinator would replace a silent process of its own.
-start fleet --config tests/configs/small.toml --workers 0
+start fleet --config tests/configs/small.toml --workers 0 --set sentinel.on_trip=note
 for member in learner rollout-worker; do
   "$bin/$member" --coordinator "$(endpoint fleet url)" --id "$member-0" >"$dir/$member.log" 2>&1 &
   pids+=($!)
