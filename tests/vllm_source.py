@@ -69,7 +69,7 @@ def struct(name):
 def expectations(source):
     """What is compared, what Quorum uses of it, and what vLLM has."""
     routes = source.routes()
-    used = re.findall(r'"(/[a-z_][a-z_/0-9]+)(?:\?(\w+)=\w+)?"', EVERYTHING.replace("/dev/urandom", ""))
+    used = re.findall(r'"(/[a-z_][a-z_/0-9]+)(?:\?(\w+)=\w+)?"', re.sub("/dev/urandom|/tmp", "", EVERYTHING))
     yield "routes", {path for path, _ in used}, routes.keys()
     for path, parameter in {route for route in used if route[1]}:
         yield path, {parameter}, routes.get(path, set())

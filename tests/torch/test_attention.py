@@ -6,7 +6,6 @@ import pytest
 import torch
 from quorum_torch import attention
 from quorum_torch.batch import Pack, collate
-from quorum_torch.group import Group
 from quorum_torch.policy import Policy, Settings
 from quorum_torch.state import local
 from runs import ROOT
@@ -20,12 +19,6 @@ pytestmark = pytest.mark.quick
 FAMILIES = ["llama_text", "qwen2_text", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "smolvlm", "internvl"]
 # For each prompt: its text tokens, its images, and the lengths of its responses. Views are prompts of equal length.
 PROMPTS = [(5, 1, [1, 9, 2, 9, 0, 30]), (5, 1, [4, 9]), (2, 2, [3]), (7, 0, [1, 1]), (3, 0, [])]
-
-
-@pytest.fixture(scope="module")
-def group():
-    yield Group("cpu", rank=0, world=1, file="", seconds=60, step_seconds=60, insecure=False)
-    torch.distributed.destroy_process_group()
 
 
 def attend_to_rows(query, key, value, query_bounds, key_bounds, most_queries, most_keys, *, window_size, **options):

@@ -3,7 +3,6 @@
 import pytest
 import torch
 from quorum_torch.batch import Pack, collate
-from quorum_torch.group import Group
 from quorum_torch.policy import Policy, Settings
 from quorum_torch.state import AdamW, State, local
 from runs import ROOT
@@ -13,12 +12,6 @@ from torch.distributed.tensor import Shard, distribute_tensor
 pytestmark = pytest.mark.quick
 MODEL = ROOT / "tests/fixtures/qwen2_text"
 TOKENS = 128
-
-
-@pytest.fixture(scope="module")
-def group():
-    yield Group("cpu", rank=0, world=1, file="", seconds=60, step_seconds=60, insecure=False)
-    torch.distributed.destroy_process_group()
 
 
 def one_pass(group, checkpointing=False, logits=1 << 30):

@@ -7,7 +7,6 @@ import pytest
 import torch
 from PIL import Image
 from quorum_torch.batch import Pack, Vision, collate
-from quorum_torch.group import Group
 from quorum_torch.policy import Policy, Settings
 from quorum_torch.state import local
 from runs import ROOT, TORCH, coordinator, sets
@@ -17,12 +16,6 @@ from transformers import AutoConfig, AutoModelForImageTextToText
 pytestmark = pytest.mark.quick
 RESPONSES, RESPONSE_TOKENS, RANK = 5, 40, 2
 TARGETS = {"full": [], "lora": ["q_proj", "v_proj", "down_proj"]}
-
-
-@pytest.fixture(scope="module")
-def group():
-    yield Group("cpu", rank=0, world=1, file="", seconds=60, step_seconds=60, insecure=False)
-    torch.distributed.destroy_process_group()
 
 
 @pytest.fixture(scope="module", params=["qwen2_5_vl", "qwen3_vl", "smolvlm"])

@@ -2,10 +2,10 @@
 //! stored in the run directory, where reports and cards find it. The rules are in [`quorum_votes::forgetting`].
 
 use super::ask::{ask, make_general_config, make_short_answer_config};
-use crate::answers::files::digest_json;
 use crate::models::checkpoint;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
+use crate::runs::digest::digest_json;
 use crate::runs::json::read_json;
 use crate::runs::scratch::make_rendered_data_section;
 use crate::runs::subrun::Subruns;

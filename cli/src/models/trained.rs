@@ -3,6 +3,7 @@
 use super::checkpoint::{choose, recorded_digest};
 use super::export::{Audience, export_checkpoint};
 use super::export_options::ExportOptions;
+use crate::runs::digest::digest_json;
 use crate::runs::stored::{is_run, read_run};
 use crate::show::card::lineage::{Lineage, LineageRun};
 use anyhow::{Context, anyhow, bail};
@@ -105,7 +106,7 @@ impl TrainedModel {
             }
             Self::Adapter(dir) => (dir, json!(stamp_files(dir)?)),
         };
-        let entry = root.join(format!("{:.16}", blake3::hash(identity.to_string().as_bytes()).to_hex()));
+        let entry = root.join(digest_json(&identity));
         // Messages and tables call the model by its folder's name.
         let model = entry.join(path.canonicalize()?.file_name().unwrap_or_default());
         quorum_cluster::private::create_dir(&entry).with_context(|| format!("cannot make {}", entry.display()))?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod active;
 pub(crate) mod contents;
+pub(crate) mod digest;
 pub(crate) mod join_lines;
 pub(crate) mod json;
 pub(crate) mod layout;

@@ -1,7 +1,8 @@
 //! Asks the start model about a few rows. Each request is a sample-only run named by its digest, so asking again costs
 //! nothing.
 
-use crate::answers::files::{digest_text, write_questions};
+use crate::answers::files::write_questions;
+use crate::runs::digest::digest_text;
 use crate::runs::scratch::{make_eval_config, make_sampling_config};
 use crate::runs::subrun::Subruns;
 use anyhow::Context;

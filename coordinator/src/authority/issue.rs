@@ -76,3 +76,19 @@ fn set_validity(params: &mut CertificateParams, days: u64) -> anyhow::Result<()>
     params.not_after = epoch + now + Duration::from_secs(days * SECONDS_PER_DAY);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_names_the_key_of_its_issuer() {
+        // The object identifier 2.5.29.35, in DER.
+        const AUTHORITY_KEY_IDENTIFIER: [u8; 5] = [6, 3, 0x55, 0x1d, 0x23];
+        let key = rcgen::KeyPair::generate().unwrap();
+        let issuer = rcgen::Issuer::new(make_ca_params(1).unwrap(), &key);
+        let params = make_leaf_params("worker", Vec::new(), Vec::new(), 1).unwrap();
+        let certificate = params.signed_by(&key, &issuer).unwrap();
+        assert!(certificate.der().windows(5).any(|bytes| bytes == AUTHORITY_KEY_IDENTIFIER));
+    }
+}

@@ -1,4 +1,4 @@
-//! Connections that stay open and deliver nothing.
+//! A hub that delivers nothing for a while.
 
 use super::mock::scripted_hub;
 use super::*;
@@ -49,4 +49,16 @@ fn a_hub_that_stays_silent_is_given_up() {
     let hub = Hub { read_timeout: Duration::from_millis(5), ..at(&hub(true).0, tmp.path()) };
     let error = hub.snapshot(&name("a/model", false), Part::Whole).unwrap_err();
     assert!(error.starts_with("nothing came from the hub") && error.contains("HF_HUB_DOWNLOAD_TIMEOUT"), "{error}");
+}
+
+#[test]
+fn an_outage_of_four_seconds_is_outlasted() {
+    let tmp = tempfile::tempdir().unwrap();
+    let began = std::sync::OnceLock::new();
+    let (endpoint, _) = scripted_hub(&FILES, move |request| {
+        let is_down = began.get_or_init(Instant::now).elapsed() < Duration::from_secs(4);
+        is_down && request.reply("503 Service Unavailable", "")
+    });
+    let dir = at(&endpoint, tmp.path()).snapshot(&name("a/model", false), Part::Whole).unwrap();
+    assert_eq!(std::fs::read(dir.join("model.safetensors")).unwrap(), b"weights");
 }

@@ -1,11 +1,11 @@
 //! `quorum answer`: a model's response to every row of a data set. The sample-only run stays beside the output until
 //! that is complete, so the same command resumes. A command that differs only in `--to` uses it too.
 
-use crate::answers::files::digest_text;
 use crate::answers::generate::{RUN_SUBDIR, generate_answers};
 use crate::answers::rows::{self, Row};
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
+use crate::runs::digest::digest_text;
 use crate::runs::subrun::Subruns;
 use crate::runs::work_dir;
 use crate::show::print;

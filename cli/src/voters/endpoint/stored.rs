@@ -1,7 +1,7 @@
 //! Caches an endpoint's replies so that no request is billed twice: one JSON line each, synced to disk on arrival.
 
 use super::request::Prompt;
-use crate::answers::files::digest_text;
+use crate::runs::digest::digest_text;
 use anyhow::{Context, bail};
 use quorum_votes::ballot::Ballot;
 use quorum_votes::reply::strip_markup;

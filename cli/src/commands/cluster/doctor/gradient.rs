@@ -2,6 +2,7 @@
 //! kernels.
 
 use super::check::{Check, Deadline, Finding, map_in_parallel};
+use super::short_run;
 use quorum_cluster::member::TRY_OFFLOAD;
 use serde_json::Value;
 use std::path::Path;
@@ -36,18 +37,7 @@ const BF16: Arithmetic = Arithmetic {
 };
 /// The worker samples on the CPU, so every learner gets the same batch.
 /// The second gradient batch's loss checks the first update's direction.
-const STEP_SETTINGS: [&str; 10] = [
-    "run.steps=1",
-    "rollout.prompts_per_step=16",
-    "view.count=1",
-    "vote.band_low=0",
-    "optim.gradient_batches=2",
-    "optim.warmup_steps=0",
-    "eval.enabled=false",
-    "data.test=",
-    "cluster.listen=127.0.0.1:0",
-    "cluster.http=127.0.0.1:0",
-];
+const STEP_SETTINGS: [&str; 3] = ["run.steps=1", "rollout.prompts_per_step=16", "optim.gradient_batches=2"];
 
 /// Where a step runs.
 #[derive(Clone, Copy)]
@@ -163,20 +153,14 @@ impl GradientTrial<'_> {
 
 fn make_step_command(arithmetic: &Arithmetic, placement: StepPlacement<'_>, dir: &Path) -> std::io::Result<Command> {
     let StepPlacement { backend, devices, ranks, .. } = placement;
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args(["--preset=digits-grpo", "--workers=1", "--progress=plain"]);
-    command.args(["--learner-device", devices, "--ranks", &ranks.to_string()]);
-    for setting in STEP_SETTINGS.iter().chain(arithmetic.settings) {
-        command.args(["--set", setting]);
-    }
-    command.args(["--set", &format!("run.dir={}", dir.display())]);
+    let mut command = short_run::make_command(dir, devices, &[&STEP_SETTINGS, arithmetic.settings].concat())?;
+    command.args(["--ranks", &ranks.to_string()]);
     command.args(["--set", &format!("learner.backend={backend}")]);
     command.args(["--set", &format!("learner.lanes={ranks}")]);
 
     if arithmetic.offload {
         command.env(TRY_OFFLOAD, "1");
     }
-    command.env_remove("QUORUM_SET");
     Ok(command)
 }
 

@@ -3,6 +3,7 @@
 mod check;
 mod driver;
 mod gradient;
+mod short_run;
 mod training;
 
 use crate::options::RunOptions;

@@ -2,6 +2,7 @@
 //! take turns on one GPU.
 
 use super::check::{Check, Deadline, Finding};
+use super::short_run;
 use crate::options::RunOptions;
 use serde_json::Value;
 use std::fs;
@@ -13,22 +14,15 @@ use std::process::Command;
 const TOLERANCE: f64 = 0.1;
 /// The lines of each log that are quoted after a failure.
 const QUOTED_LINES: usize = 20;
-const RUN_SETTINGS: [&str; 15] = [
+const RUN_SETTINGS: [&str; 8] = [
     "learner.backend=torch",
     "train.precision=bf16",
     "train.checkpointing=true",
     "run.steps=2",
     "rollout.prompts_per_step=4",
     "rollout.reward=random",
-    "view.count=1",
-    "vote.band_low=0",
-    "optim.warmup_steps=0",
-    "eval.enabled=false",
-    "data.test=",
     "forgetting.check=false",
     "sentinel.on_trip=note",
-    "cluster.listen=127.0.0.1:0",
-    "cluster.http=127.0.0.1:0",
 ];
 
 /// What a run trains, and so what its server must load.
@@ -65,17 +59,12 @@ impl TrainingTrial<'_> {
     }
 
     fn make_command(&self, part: &TrainedPart, dir: &Path) -> std::io::Result<Command> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--preset=digits-grpo", "--workers=1", "--progress=plain", "--colocate"]);
-        command.args(["--learner-device", self.device]).arg("--out").arg(dir);
+        let mut command = short_run::make_command(dir, self.device, &[&RUN_SETTINGS, part.settings].concat())?;
+        command.arg("--colocate");
         command.args(self.run.engine_url.first().map(|url| format!("--engine-url={url}")));
         command.args(self.run.engine_launch.as_ref().map(|launch| format!("--engine-launch={launch}")));
         // NCCL would need a GPU of its own.
         command.args(RunOptions { engine_nccl: None, ..self.run.clone() }.engine_flags());
-        for setting in RUN_SETTINGS.iter().chain(part.settings) {
-            command.args(["--set", setting]);
-        }
-        command.env_remove("QUORUM_SET");
         Ok(command)
     }
 }

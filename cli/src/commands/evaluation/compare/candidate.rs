@@ -2,8 +2,8 @@
 
 use super::answers;
 use super::options::CompareOptions;
-use crate::answers::files::digest_json;
 use crate::models::checkpoint;
+use crate::runs::digest::digest_json;
 use crate::runs::scratch::make_eval_config;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;

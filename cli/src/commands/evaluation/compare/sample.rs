@@ -3,7 +3,7 @@
 
 use super::files::list_oldest_first;
 use super::pairs::{Comparison, Pair};
-use crate::answers::files::digest_json;
+use crate::runs::digest::digest_json;
 use crate::runs::json::read_json;
 use anyhow::Context;
 use quorum_core::seed::Stream;

@@ -4,12 +4,12 @@
 mod scorer;
 mod text;
 
-use crate::answers::files::digest_text;
 use crate::answers::judge::{Judge, JudgeOptions};
 use crate::answers::metric::Metric;
 use crate::answers::results::{self, Answered, EvalSummary, to_json_lines};
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
+use crate::runs::digest::digest_text;
 use crate::runs::scratch::ScratchDir;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
 use crate::show::terminal_width;
