@@ -169,11 +169,13 @@ pub struct ProgramFailure {
     pub message: String,
     /// Its exit status, if it ended by itself.
     pub code: Option<i32>,
+    /// All of its standard error.
+    pub log: String,
 }
 
 impl From<String> for ProgramFailure {
     fn from(message: String) -> Self {
-        Self { message, code: None }
+        Self { message, code: None, log: String::new() }
     }
 }
 
@@ -200,7 +202,8 @@ pub fn ask_with_status(command: &mut Command, timeout: Duration) -> Result<Strin
     }
     let errors = text(errors);
     let message = errors.lines().rev().find_map(|line| line.strip_prefix("error: ")).or(errors.trim().lines().last());
-    Err(ProgramFailure { message: message.map_or_else(|| status.to_string(), str::to_owned), code: status.code() })
+    let message = message.map_or_else(|| status.to_string(), str::to_owned);
+    Err(ProgramFailure { message, code: status.code(), log: errors })
 }
 
 fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<String> {

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from runs import RANDOM, ROOT, TIMEOUT, Run, questions
+from runs import BY_TEXT, ROOT, TIMEOUT, Run, questions
 from test_auto import AUTO, install_vllm, record_commands  # noqa: F401
 from test_colocate import events
 
@@ -21,8 +21,6 @@ if "quorum_torch" in sys.orig_argv and "serve" in sys.orig_argv:
         return forward(rank, packs, **others)
     Rank.forward = record
 """
-# Random weights end no response, which the built-in rewards would all score 0.
-REWARD = "def score(completions, **_): return [sum(map(ord, str(text))) % 7 for text in completions]"
 METHODS = {
     "full": [],
     "frozen": ['train.freeze=["vision"]'],
@@ -41,9 +39,7 @@ def test_weights_arrive_and_positions_agree(tmp_path, install_vllm, monkeypatch,
     install_vllm(f'exec {sys.executable} {ROOT}/tests/torch/wheel_server.py "$@" --events {tmp_path}/events')
     (tmp_path / "sitecustomize.py").write_text(RECORD_PACKS.format(file=str(tmp_path / "packs")))
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    own = [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [1, 2]), "optim.learning_rate=1e-2"]
-    (tmp_path / "reward.py").write_text(REWARD)
-    own += ["rollout.reward=function", f"rollout.reward_functions=['{tmp_path}/reward.py:score']"]
+    own = [f"model.path=tests/fixtures/{family}", *BY_TEXT, *questions(tmp_path, [1, 2]), "optim.learning_rate=1e-2"]
     run = Run(tmp_path / "run", *own, *METHODS[method], "run.steps=2", flags=AUTO)
     run.finish().check_steps(2)
     assert run.metrics()[0]["grad_norm"] > 0.01

@@ -21,6 +21,8 @@ TORCH = "learner.backend=torch"
 TIMEOUT = 900
 # For models whose answers mean nothing.
 RANDOM = ["rollout.reward=random", "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
+# Random weights seldom end a response, so this one is for runs that need a gradient in every step.
+BY_TEXT = [*RANDOM, "rollout.reward=function", f"rollout.reward_functions=['{ROOT}/tests/torch/by_text.py:score']"]
 
 
 def coordinator(*args, check=True, **options):

@@ -91,3 +91,9 @@ def test_doctor_sees_faults_of_the_offload_and_of_the_first_reload(tmp_path):
     failed = {name: detail for name, (status, detail) in checks.items() if status == "failed"}
     assert failed.keys() == {"torch bf16", "engine 0"}, checks
     assert "offload in bfloat16, True" in failed["torch bf16"] and "after reloading" in failed["engine 0"]
+
+
+def test_doctor_quotes_a_server_that_does_not_start():
+    launch = "printf 'No module named %s' flashinfer >&2; echo; exit 1"
+    status, detail = doctor(f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={launch}")["engine 0"]
+    assert status == "failed" and "server: No module named flashinfer" in detail, detail

@@ -200,8 +200,8 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
         let share = quorum_core::footprint::SERVER_SHARE;
         let model = text::bytes(shapes.elements * demand.panel_bytes);
         plan.notes.push(format!(
-            "vLLM's RAM is not in the table: a sleeping server may keep {model} there. If you start it yourself, give \
-             it --gpu-memory-utilization {share}"
+            "vLLM's RAM is not in the table: a server keeps a copy of the images for each response that it is asked \
+             for, and may keep {model} while it sleeps. If you start it yourself, give it --gpu-memory-utilization {share}"
         ));
     }
     plan.memory = Some(memory_plan(model, train, &demand, setting.workers, machine));

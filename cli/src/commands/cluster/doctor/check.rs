@@ -5,6 +5,9 @@ use quorum_coordinator::launcher::{CHECK, executable};
 use std::process::Command;
 use std::time::Instant;
 
+/// The lines of a log that are quoted after a failure.
+const QUOTED_LINES: usize = 20;
+
 /// A check's result: details on success, or the problem and its fix.
 pub(super) type Finding = Result<String, String>;
 
@@ -44,7 +47,7 @@ impl Deadline {
         self.run_with_status(command).map_err(|failure| failure.message)
     }
 
-    fn run_with_status(self, command: &mut Command) -> Result<String, ProgramFailure> {
+    pub fn run_with_status(self, command: &mut Command) -> Result<String, ProgramFailure> {
         let Self(deadline) = self;
         let finding = ask_with_status(command, deadline.saturating_duration_since(Instant::now()));
         if finding.is_err() && Instant::now() >= deadline {
@@ -58,6 +61,12 @@ impl Deadline {
         let learner = executable("learner").map_err(|e| e.to_string())?;
         self.run_with_status(Command::new(learner).args(CHECK).args([device, "--backend", backend]))
     }
+}
+
+/// The last lines of the `log` of the program with this `name`, to follow the message of its failure.
+pub(super) fn quote_log(name: &str, log: &str) -> String {
+    let earlier = log.lines().count().saturating_sub(QUOTED_LINES);
+    log.lines().skip(earlier).flat_map(|line| ["\n    ", name, ": ", line]).collect()
 }
 
 /// Applies `task` to all items in parallel, one thread each.

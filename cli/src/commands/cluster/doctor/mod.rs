@@ -10,7 +10,7 @@ use crate::options::RunOptions;
 use crate::options::auto::{NO_GPU_REASON, Urgency};
 use crate::runs::scratch::ScratchDir;
 use crate::show::print;
-use check::{Check, Deadline, Finding, map_in_parallel};
+use check::{Check, Deadline, Finding, map_in_parallel, quote_log};
 use clap::Args;
 use gradient::GradientTrial;
 use quorum_cluster::gpus::{self, MODEL_PLACEHOLDER};
@@ -66,15 +66,13 @@ pub(crate) fn run(run: &RunOptions, options: &DoctorOptions) -> anyhow::Result<E
             report.add(trial.run_checks());
         }
     }
-    // If only a server fails, training quotes its log.
-    let can_learn = !report.checks.iter().any(Check::has_failed);
     // Run these last and on their own, because a starting server measures the free GPU memory.
     report.add(check_engines(run, deadline));
     if uses_auto && run.serves_any_model() && run.uses_vllm() {
-        if can_learn {
-            report.add(TrainingTrial { run, device: &devices[0], dir: &scratch.0, deadline }.run_checks());
+        if report.checks.iter().any(Check::has_failed) {
+            report.add([Check::skipped("training", "another check fails already")]);
         } else {
-            report.add([Check::skipped("training", "the learner fails already")]);
+            report.add(TrainingTrial { run, device: &devices[0], dir: &scratch.0, deadline }.run_checks());
         }
     }
 
@@ -200,7 +198,7 @@ fn check_engine(run: &RunOptions, index: usize, url: &str, deadline: Deadline) -
         command.arg(format!("--engine-launch={launch}"));
     }
     command.args(run.engine_flags());
-    deadline.run(&mut command)
+    deadline.run_with_status(&mut command).map_err(|failure| failure.message + &quote_log("server", &failure.log))
 }
 
 /// Its absolute path, quoted for a shell.

@@ -1,7 +1,7 @@
 //! Short runs of the bundled model as `--device auto` makes them: with images, and with a server and a learner that
 //! take turns on one GPU.
 
-use super::check::{Check, Deadline, Finding};
+use super::check::{Check, Deadline, Finding, quote_log};
 use super::short_run;
 use crate::options::RunOptions;
 use serde_json::Value;
@@ -12,15 +12,15 @@ use std::process::Command;
 /// The largest mean difference between the server's log-probs and the learner's, in nats. Rounding in bf16 stays far
 /// below it, and the first step changes the model by much more.
 const TOLERANCE: f64 = 0.1;
-/// The lines of each log that are quoted after a failure.
-const QUOTED_LINES: usize = 20;
-const RUN_SETTINGS: [&str; 8] = [
+const RUN_SETTINGS: [&str; 9] = [
     "learner.backend=torch",
     "train.precision=bf16",
     "train.checkpointing=true",
     "run.steps=2",
     "rollout.prompts_per_step=4",
     "rollout.reward=random",
+    // After so large a step, no response may have an answer. Its log-probs are compared all the same.
+    "objective.skip_flat_groups=false",
     "forgetting.check=false",
     "sentinel.on_trip=note",
 ];
@@ -71,13 +71,8 @@ impl TrainingTrial<'_> {
 
 /// The ends of the logs, which are deleted with the scratch directory.
 fn quote_logs(dir: &Path) -> String {
-    let mut quoted = String::new();
-    for name in ["worker-0", "learner-0"] {
-        let log = fs::read_to_string(dir.join(format!("logs/{name}.log"))).unwrap_or_default();
-        let earlier = log.lines().count().saturating_sub(QUOTED_LINES);
-        quoted.extend(log.lines().skip(earlier).map(|line| format!("\n    {name}: {line}")));
-    }
-    quoted
+    let read = |name| fs::read_to_string(dir.join(format!("logs/{name}.log"))).unwrap_or_default();
+    ["worker-0", "learner-0"].map(|name| quote_log(name, &read(name))).concat()
 }
 
 /// Takes the mismatch of each step.
