@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from runs import BY_TEXT, ROOT, TIMEOUT, Run, questions
+from runs import RANDOM, ROOT, TIMEOUT, Run, questions
 from test_auto import AUTO, install_vllm, record_commands  # noqa: F401
 from test_colocate import events
 
@@ -39,7 +39,7 @@ def test_weights_arrive_and_positions_agree(tmp_path, install_vllm, monkeypatch,
     install_vllm(f'exec {sys.executable} {ROOT}/tests/torch/wheel_server.py "$@" --events {tmp_path}/events')
     (tmp_path / "sitecustomize.py").write_text(RECORD_PACKS.format(file=str(tmp_path / "packs")))
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    own = [f"model.path=tests/fixtures/{family}", *BY_TEXT, *questions(tmp_path, [1, 2]), "optim.learning_rate=1e-2"]
+    own = [f"model.path=tests/fixtures/{family}", *RANDOM, *questions(tmp_path, [1, 2]), "optim.learning_rate=1e-2"]
     run = Run(tmp_path / "run", *own, *METHODS[method], "run.steps=2", flags=AUTO)
     run.finish().check_steps(2)
     assert run.metrics()[0]["grad_norm"] > 0.01

@@ -19,10 +19,9 @@ ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("QUORUM_BIN", ROOT / "target/release"))
 TORCH = "learner.backend=torch"
 TIMEOUT = 900
-# For models whose answers mean nothing.
-RANDOM = ["rollout.reward=random", "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
-# Random weights seldom end a response, so this one is for runs that need a gradient in every step.
-BY_TEXT = [*RANDOM, "rollout.reward=function", f"rollout.reward_functions=['{ROOT}/tests/torch/by_text.py:score']"]
+# For models with random weights. They seldom end a response, and the built-in rewards give nothing to one that is cut off.
+RANDOM = ["rollout.reward=function", f"rollout.reward_functions=['{ROOT}/tests/torch/by_text.py:score']"]
+RANDOM += ["vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
 
 
 def coordinator(*args, check=True, **options):

@@ -9,7 +9,7 @@ import sys
 import pytest
 import torch
 from peft import PeftModel
-from runs import BY_TEXT, ROOT, TORCH, Run, coordinator, free_port, questions, sets
+from runs import RANDOM, ROOT, TORCH, Run, coordinator, free_port, questions, sets
 from safetensors.torch import load_file
 from test_parity import PROJECTOR
 from test_vllm import vllm
@@ -23,7 +23,7 @@ LORA = ["train.lora.rank=8", "train.checkpointing=true"]
 
 def train(tmp_path, model, *settings, flags=()):
     """The largest mismatch of each step. The export must load in transformers, whole and trained."""
-    own = [f"model.path={model}", *BY_TEXT, *questions(tmp_path, [2, 0, 1]), "optim.learning_rate=1e-3", "run.steps=2"]
+    own = [f"model.path={model}", *RANDOM, *questions(tmp_path, [2, 0, 1]), "optim.learning_rate=1e-3", "run.steps=2"]
     run = Run(tmp_path / "run", *own, *settings, flags=flags)
     run.wait("its end", lambda: run.process.poll() is not None or "died" in run.output.read_text(), running=False)
     run.process.terminate()
