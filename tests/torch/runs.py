@@ -19,7 +19,7 @@ ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("QUORUM_BIN", ROOT / "target/release"))
 TORCH = "learner.backend=torch"
 TIMEOUT = 900
-# For models with random weights. They seldom end a response, and the built-in rewards give nothing to one that is cut off.
+# For models with random weights. They seldom end a response, and the built-in rewards need one that has ended.
 RANDOM = ["rollout.reward=function", f"rollout.reward_functions=['{ROOT}/tests/torch/by_text.py:score']"]
 RANDOM += ["vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
 
