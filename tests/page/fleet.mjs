@@ -19,13 +19,13 @@ async function cells(page, id) {
 
 async function checkRunning(page) {
   const text = await tiles(page);
-  check(text.includes('tokens per second') && text.includes('time left'), 'the run has a speed and a time left');
+  check(text.includes('tokens per second') && text.includes('left'), 'the run has a speed and a time left');
 }
 
 async function checkPaused(page, id, host) {
   const text = await notice(page);
   check(text.startsWith(`Lost ${id} on ${host}.`), 'the notice names the lost member: ' + text);
-  check(!/tokens per second|time left/.test(await tiles(page)), 'a paused run has no speed and no time left');
+  check(!/tokens per second|left/.test(await tiles(page)), 'a paused run has no speed and no time left');
   check((await cells(page, 'rollout-worker-0'))['tok/s'] === '–', 'nor has its worker a speed');
   const lost = await cells(page, id);
   check(lost.Host === host && /^lost .* ago$/.test(lost['Last seen']), 'the fleet keeps it: ' + Object.values(lost));
@@ -92,7 +92,7 @@ async function checkStoppedLearner(page, shot) {
     process.kill(learner.pid, 'SIGCONT');
   }
   await page.locator(`#fleet tr.here[data-id="${learner.id}"]`).waitFor();
-  await page.locator('#tiles', { hasText: 'time left' }).waitFor();
+  await page.locator('#tiles', { hasText: 'left' }).waitFor();
   check((await page.locator('#fleet tr.lost').count()) === 0, 'a learner that is back is no longer lost');
   await checkRunning(page);
 }
@@ -100,7 +100,7 @@ async function checkStoppedLearner(page, shot) {
 await inBrowser(shots, async (page, complaints, shot) => {
   page.setDefaultTimeout(120000);
   await page.goto(url);
-  await page.locator('#tiles', { hasText: 'time left' }).waitFor();
+  await page.locator('#tiles', { hasText: 'left' }).waitFor();
   await checkMadeUpStatuses(page, shot);
   await checkStoppedLearner(page, shot);
   check(complaints.length === 0, 'the console is silent ' + complaints.join(' | '));
