@@ -91,6 +91,15 @@ pub fn prefetch_all<T>(at: *const T, n: usize) {
 trait Vector: Copy {
     unsafe fn zero() -> Self;
     unsafe fn load<T: Load>(at: *const T) -> Self;
+    /// Vector `part` of a panel's row. Its columns may be in another order, if they are cheaper to widen so.
+    #[inline(always)]
+    unsafe fn load_columns<T: Load>(row: *const T, part: usize) -> Self {
+        // SAFETY: the row is readable.
+        unsafe { Self::load(row.add(part * size_of::<Self>() / size_of::<f32>())) }
+    }
+    /// Puts the sums of such columns into the panels' order.
+    #[inline(always)]
+    unsafe fn order_columns<T: Load>(_sums: &mut [Self]) {}
     unsafe fn splat(x: f32) -> Self;
     /// x · y + z, rounded once.
     unsafe fn fma(x: Self, y: Self, z: Self) -> Self;
@@ -131,6 +140,7 @@ unsafe fn all<V: Vector, const M: usize, const W: usize, const L: usize, const A
                 prefetch(c.add(i * t.ldc + W * L - 1));
             }
             for (i, row) in sum::<V, M, W, L, A, T>(t, at).iter_mut().enumerate() {
+                V::order_columns::<T>(row);
                 let out = c.add(i * t.ldc);
                 let start = if t.keep { out.cast_const() } else { t.bias };
                 for (w, sum) in row.iter_mut().enumerate() {
@@ -166,7 +176,7 @@ unsafe fn sum<V: Vector, const M: usize, const W: usize, const L: usize, const A
         let stride = t.stride;
         macro_rules! one_k {
             () => {
-                let column = |w: usize| V::load(b.add(w * L / NR * stride + w * L % NR));
+                let column = |w: usize| V::load_columns(b.add(w * L / NR * stride), w % (NR / L));
                 // The shorter side stays in registers.
                 if M < W {
                     let rows: [V; M] = std::array::from_fn(|i| V::splat(*a.add(i * rs)));

@@ -33,6 +33,25 @@ pub trait Load: Element {
     /// # Safety
     /// 8 elements are readable and the processor has AVX2.
     unsafe fn eight(at: *const Self) -> __m256;
+
+    /// One `half` of the columns of a panel's row.
+    ///
+    /// # Safety
+    /// The row is readable and the processor has AVX2.
+    #[inline(always)]
+    unsafe fn load_half(row: *const Self, half: usize) -> __m256 {
+        // SAFETY: by contract.
+        unsafe { Self::eight(row.add(8 * half)) }
+    }
+
+    /// The left and the right columns, from what [`Self::load_half`] gives.
+    ///
+    /// # Safety
+    /// The processor has AVX2.
+    #[inline(always)]
+    unsafe fn order_halves(halves: [__m256; 2]) -> [__m256; 2] {
+        halves
+    }
 }
 
 impl Load for f32 {
@@ -65,11 +84,34 @@ impl Load for u16 {
             _mm256_castsi256_ps(_mm256_slli_epi32::<16>(wide))
         }
     }
+
+    /// The even or the odd columns, which take one instruction each instead of two.
+    #[inline(always)]
+    unsafe fn load_half(row: *const Self, half: usize) -> __m256 {
+        // SAFETY: by contract.
+        unsafe {
+            let pairs = _mm256_loadu_si256(row.cast());
+            let even = _mm256_slli_epi32::<16>(pairs);
+            let odd = _mm256_and_si256(pairs, _mm256_set1_epi32(-1 << 16));
+            _mm256_castsi256_ps(if half == 0 { even } else { odd })
+        }
+    }
+
+    #[inline(always)]
+    unsafe fn order_halves([even, odd]: [__m256; 2]) -> [__m256; 2] {
+        // SAFETY: by contract.
+        unsafe {
+            let low = _mm256_unpacklo_ps(even, odd);
+            let high = _mm256_unpackhi_ps(even, odd);
+            [_mm256_permute2f128_ps::<0x20>(low, high), _mm256_permute2f128_ps::<0x31>(low, high)]
+        }
+    }
 }
 
 macro_rules! vector {
-    ($type:ty, $feature:literal, $class:ident, $load:ident, $zero:ident, $splat:ident, $fma:ident, $add:ident, $store:ident) => {
+    ($type:ty, $feature:literal, $class:ident, $load:ident, $zero:ident, $splat:ident, $fma:ident, $add:ident, $store:ident $(, $own:item)*) => {
         impl Vector for $type {
+            $($own)*
             #[inline(always)]
             unsafe fn zero() -> Self {
                 // SAFETY: the caller's processor has the instruction set; so below.
@@ -131,7 +173,19 @@ vector!(
     _mm256_set1_ps,
     _mm256_fmadd_ps,
     _mm256_add_ps,
-    _mm256_storeu_ps
+    _mm256_storeu_ps,
+    #[inline(always)]
+    unsafe fn load_columns<T: Load>(row: *const T, part: usize) -> Self {
+        // SAFETY: the caller's processor has AVX2, and the row is readable.
+        unsafe { T::load_half(row, part) }
+    },
+    #[inline(always)]
+    unsafe fn order_columns<T: Load>(sums: &mut [Self]) {
+        for halves in sums.as_chunks_mut().0 {
+            // SAFETY: the caller's processor has AVX2.
+            *halves = unsafe { T::order_halves(*halves) };
+        }
+    }
 );
 
 /// Computes tiles of `rows` rows and `panels` panels.
