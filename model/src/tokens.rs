@@ -129,6 +129,18 @@ impl TextTokenizer {
         self.checked(encoding.get_ids().to_vec())
     }
 
+    /// The most tokens that `text` can have. `None` if only encoding shows whether the model has a row for each.
+    pub(crate) fn bound_tokens(&self, text: &str) -> Option<usize> {
+        // Each token stands for a byte or more, but for a leading space. Normalising may triple what is not ASCII.
+        let other_bytes = if text.is_ascii() { 0 } else { text.bytes().filter(|byte| !byte.is_ascii()).count() };
+        self.notes.is_empty().then_some(1 + text.len() + 2 * other_bytes)
+    }
+
+    /// How often `text` spells this token.
+    pub(crate) fn count_spellings(&self, token: u32, text: &str) -> usize {
+        self.inner.id_to_token(token).map_or(0, |spelling| text.matches(&spelling).count())
+    }
+
     /// The bytes of `text` that each token of [`Self::encode`] stands for.
     pub(crate) fn token_ranges(&self, text: &str) -> Result<Vec<std::ops::Range<usize>>, ModelError> {
         let encoding = self.inner.encode(text, false).map_err(|e| ModelError::Tokenizer(e.to_string()))?;

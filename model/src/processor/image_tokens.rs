@@ -34,7 +34,7 @@ impl Processor {
         Ok(out)
     }
 
-    fn image_ids(&self, crops: &Crops) -> Result<Vec<u32>, ModelError> {
+    pub(super) fn image_ids(&self, crops: &Crops) -> Result<Vec<u32>, ModelError> {
         let pads = self.images.as_ref().ok_or_else(blind)?.tokens(crops.grid);
         let frame = match self.layout {
             ImageLayout::Dynamic => Vec::from_iter(self.image_token),

@@ -62,6 +62,30 @@ impl Processor {
         Ok(PromptLength { tokens: ids.len(), image_tokens, patches })
     }
 
+    /// At least the tokens that [`Self::measure_turns`] counts, mostly without tokenising the text, which takes far
+    /// longer than all else.
+    ///
+    /// # Errors
+    /// As for [`Self::prompt_length`].
+    pub fn bound_tokens(&self, turns: super::Turns, images: &[(u32, u32)]) -> Result<usize, ModelError> {
+        let measure = || Ok(self.measure_turns(turns, images)?.tokens);
+        if self.is_contrastive() {
+            return measure();
+        }
+        let text = self.render(&self.conversation(turns, images.len())?)?;
+        let Some(mut tokens) = self.tokenizer.bound_tokens(&text) else { return measure() };
+        if let Some(own_tokens) = self.own_tokens {
+            return Ok(tokens + own_tokens * images.len());
+        }
+        if self.image_token.map_or(0, |token| self.tokenizer.count_spellings(token, &text)) != images.len() {
+            return measure();
+        }
+        for crops in self.crops(images.iter().copied())? {
+            tokens += self.image_ids(&crops)?.len();
+        }
+        Ok(tokens)
+    }
+
     /// Positions the model has: prompt and response together must not pass them.
     pub fn max_positions(&self) -> usize {
         self.max_positions

@@ -102,3 +102,30 @@ fn a_prompt_that_does_not_fit_its_images_is_refused() {
     let thin = RgbImage::new(1000, 2);
     assert!(processor.encode_prompt("<image>", &[thin]).unwrap_err().to_string().contains("1000×2 pixels"));
 }
+
+#[test]
+fn the_bound_on_a_prompt_is_never_below_its_length_and_refuses_the_same() {
+    let texts = [
+        "",
+        " ",
+        "1 2 3 4",
+        "<image>Why?",
+        "<image> <image>",
+        "<image>Is <|image_pad|> <|im_end|>?",
+        "यह क़?",
+        "🦀日本",
+    ];
+    for family in FIXTURES {
+        let processor = Checkpoint::open(&fixture(family)).unwrap().processor;
+        for (text, images) in texts.into_iter().flat_map(|text| [0, 1, 2].map(|images| (text, images))) {
+            let turns =
+                quorum_model::Turns { system: None, text: &format!("{text}{}", "क़".repeat(40)), prefill: None };
+            let sizes = vec![(300, 200); images];
+            match (processor.measure_turns(turns, &sizes), processor.bound_tokens(turns, &sizes)) {
+                (Ok(length), Ok(bound)) => assert!((0..1200).contains(&(bound - length.tokens)), "{family}: {text}"),
+                (Err(measured), Err(bounded)) => assert_eq!(measured.to_string(), bounded.to_string()),
+                differing => panic!("{family}, {text}, {images} images: {differing:?}"),
+            }
+        }
+    }
+}

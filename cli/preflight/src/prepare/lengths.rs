@@ -67,24 +67,61 @@ impl<'a> Ruler<'a> {
     /// # Errors
     /// Why the record cannot be encoded.
     pub fn length(&self, record: &Record, followed: Followed) -> Result<Length, Unmeasured> {
-        let size = |image: &quorum_data::ImageBytes| image.dimensions(&self.limits);
-        let sizes = record.images.iter().map(size).collect::<Result<Vec<_>, _>>()?;
-        let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
-        let mut prompt = self.processor.measure_turns(make_turns(record, &text), &sizes)?;
-        // Training also uses paraphrases, so take the longest.
-        let paraphrases = &self.config.data.paraphrases;
-        let augmentations = if followed == Followed::Evaluated { 0..0 } else { 1..1 + paraphrases.len() as u32 };
-        for augmentation in augmentations {
-            let text = quorum_data::paraphrase(&text, augmentation, paraphrases);
+        let sizes = self.list_image_sizes(record)?;
+        let mut prompt = PromptLength::default();
+        for text in self.list_wordings(record, followed) {
             let other = self.processor.measure_turns(make_turns(record, &text), &sizes)?;
             prompt = if other.tokens > prompt.tokens { other } else { prompt };
         }
-        let response = match (followed, &record.response) {
+        Ok(Length { prompt, response: self.count_response(record, followed)? })
+    }
+
+    fn list_image_sizes(&self, record: &Record) -> Result<Vec<(u32, u32)>, DecodeError> {
+        record.images.iter().map(|image| image.dimensions(&self.limits)).collect()
+    }
+
+    /// The user's turn, and the paraphrases of it that training uses.
+    fn list_wordings(&self, record: &Record, followed: Followed) -> Vec<String> {
+        let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
+        let paraphrases = &self.config.data.paraphrases;
+        let last = if followed == Followed::Evaluated { 0 } else { paraphrases.len() as u32 };
+        (0..=last).map(|augmentation| quorum_data::paraphrase(&text, augmentation, paraphrases).into()).collect()
+    }
+
+    fn count_response(&self, record: &Record, followed: Followed) -> Result<usize, ModelError> {
+        Ok(match (followed, &record.response) {
             (Followed::Given, Some(text)) => self.processor.encode_response(text)?.len() + 1,
             (Followed::Evaluated, _) => self.config.eval_tokens() as usize,
             _ => self.config.rollout.max_new_tokens as usize,
-        };
-        Ok(Length { prompt, response })
+        })
+    }
+
+    /// Why a record cannot be used, if so. Only one that comes near a limit is tokenised.
+    fn find_fault(&self, record: &Record, followed: Followed) -> Option<String> {
+        if self.is_far_from_limits(record, followed).unwrap_or(false) {
+            return None;
+        }
+        match self.length(record, followed) {
+            Ok(length) => self.too_long(&length),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    fn is_far_from_limits(&self, record: &Record, followed: Followed) -> Result<bool, Unmeasured> {
+        let sizes = self.list_image_sizes(record)?;
+        let limit = self.limit_prompt(self.count_response(record, followed)?);
+        for text in self.list_wordings(record, followed) {
+            if self.processor.bound_tokens(make_turns(record, &text), &sizes)? > limit {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// For each of these records, why it cannot be used.
+    pub(super) fn find_faults(&self, records: &[&Record], followed: Followed) -> Vec<Option<String>> {
+        let failed = || Some(Unmeasured::Failed.to_string());
+        quorum_core::parallel::each(records, |record| self.find_fault(record, followed), failed)
     }
 
     /// Why a record of this length cannot be used, if so.
@@ -146,16 +183,8 @@ impl<'a> Ruler<'a> {
 
     /// The same without measuring the rows that are known to fit.
     pub fn narrow_unless(&self, data: &mut Dataset, followed: Followed, is_known_to_fit: impl Fn(u64) -> bool) {
-        let unknown = Vec::from_iter((0..data.len()).filter(|&index| !is_known_to_fit(data.records()[index].row)));
-        let mut lengths = self.lengths(data, &unknown, followed).into_iter();
-        data.skip_where(|record| {
-            if is_known_to_fit(record.row) {
-                return None;
-            }
-            match lengths.next()? {
-                Ok(length) => self.too_long(&length),
-                Err(error) => Some(error.to_string()),
-            }
-        });
+        let unknown = Vec::from_iter(data.records().iter().filter(|record| !is_known_to_fit(record.row)));
+        let mut faults = self.find_faults(&unknown, followed).into_iter();
+        data.skip_where(|record| if is_known_to_fit(record.row) { None } else { faults.next()? });
     }
 }

@@ -39,7 +39,7 @@ impl<'a> PromptSet<'a> {
 pub struct FittedImages {
     /// Set if a bound was derived.
     pub note: Option<String>,
-    /// Whether every row was measured, and fits as it is.
+    /// Whether every row is known to fit as it is.
     pub do_all_fit: bool,
 }
 
@@ -69,14 +69,20 @@ pub fn fit_pixels(config: &mut RunConfig, processor: &mut Processor, sets: &[Pro
         _ => return FittedImages::default(),
     };
     let ruler = Ruler::new(config, processor);
-    let rows = Vec::from_iter(sets.iter().flat_map(|set| measure_rows(&ruler, set)));
-    if !rows.iter().any(|row| row.is_too_long) {
-        return FittedImages {
-            note: None,
-            do_all_fit: rows.len() == sets.iter().map(|set| set.data.len()).sum::<usize>(),
-        };
+    let mut do_all_fit = true;
+    let mut may_save_rows = false;
+    for set in sets {
+        let records = Vec::from_iter(set.data.records());
+        for (record, fault) in records.iter().zip(ruler.find_faults(&records, set.followed)) {
+            do_all_fit &= fault.is_none();
+            may_save_rows |= fault.is_some() && !record.images.is_empty();
+        }
+    }
+    if !may_save_rows {
+        return FittedImages { note: None, do_all_fit };
     }
 
+    let rows = Vec::from_iter(sets.iter().flat_map(|set| measure_rows(&ruler, set)));
     let mut data = config.data.clone();
     let change = if has_tiles {
         choose_tiles(config, processor, &rows).map(|tiles| {

@@ -83,11 +83,12 @@ pub(crate) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
     let schema = Schema::from_section(&config.data);
     let mut notes = Vec::from_iter(train.as_ref().and_then(|train| fit_suffix(&run.request(), &mut config, train)));
     let prompts = PromptSet::list(&config, train.as_ref(), test.as_ref());
-    notes.extend(fit_pixels(&mut config, &mut processor, &prompts).note);
+    let fitted = fit_pixels(&mut config, &mut processor, &prompts);
+    notes.extend(fitted.note);
     let sets = [("train", &mut train, Followed::for_training(&config)), ("test", &mut test, Followed::Evaluated)];
     for (set, data, followed) in sets {
         let Some(data) = data else { continue };
-        Ruler::new(&config, &processor).narrow(data, followed);
+        Ruler::new(&config, &processor).narrow_unless(data, followed, |_| fitted.do_all_fit);
         for record in data.records().iter().take(limit) {
             let row = ShownRow::new(set, record, data.path(), &config, &processor)?;
             let text = if options.json { serde_json::to_string(&row)? } else { row.to_text() };
