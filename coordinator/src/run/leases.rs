@@ -239,6 +239,7 @@ impl Actor {
         if let Err(e) = written.and_then(|()| self.dir.rewrite_evaluation_metrics(&all)) {
             tracing::warn!("{e}");
         }
+        self.evaluations.range_mut(..version).for_each(|(_, earlier)| earlier.forget_answers());
         let config = &self.inputs.config;
         let learns_from_votes = self.inputs.sample_only.is_none() && config.learns_from_itself() && config.gates();
         let vote_accuracy = metrics.vote;

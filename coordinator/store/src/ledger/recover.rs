@@ -8,7 +8,7 @@ use quorum_core::health::fields::FieldShares;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::task::TaskKind;
 use quorum_scheduler::{Recovered, Task};
-use quorum_votes::evaluate::{Evaluation, Graded};
+use quorum_votes::evaluate::Evaluation;
 use quorum_votes::fusion::Fusion;
 use quorum_votes::known::Summary;
 use quorum_votes::pool::Labelled;
@@ -77,6 +77,20 @@ impl History {
         serde_json::from_str(self.meta.get(KNOWN_SUMMARY)?).ok()
     }
 
+    /// The evaluation of each version that has one, with all of its answers. They are read one at a time.
+    pub fn read_evaluations(&self) -> impl Iterator<Item = Result<(u64, Evaluation), Contradiction>> {
+        let read = |rows: &[EvalRow]| {
+            let mut evaluation = Evaluation::default();
+            for row in rows {
+                if let Some(kind) = TaskKind::named(&row.purpose).filter(|&kind| is_graded(kind)) {
+                    evaluation.add(row.slot, row.row, kind, row.read()?);
+                }
+            }
+            Ok((evaluation.answered_questions() > 0).then(|| (rows[0].version, evaluation)))
+        };
+        self.evals.chunk_by(|a, b| a.version == b.version).map(read).filter_map(Result::transpose)
+    }
+
     /// The voter weights, once computed.
     pub fn fusion(&self) -> Option<Fusion> {
         serde_json::from_str(self.meta.get(FUSION)?).ok()
@@ -93,8 +107,12 @@ impl History {
     }
 }
 
+fn is_graded(kind: TaskKind) -> bool {
+    kind.grades() || kind.trains()
+}
+
 impl EvalRow {
-    /// What the row stores as JSON: a [`Graded`] for an evaluation, otherwise a [`TeacherAnswer`].
+    /// What the row stores as JSON: a `Graded` for an evaluation, otherwise a [`TeacherAnswer`].
     pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Contradiction> {
         serde_json::from_str(&self.outcome).map_err(|error| self.damaged(error.to_string()))
     }
@@ -108,6 +126,7 @@ impl EvalRow {
 #[derive(Debug, Default)]
 pub struct Recovery {
     pub recovered: Recovered,
+    /// Only the newest has its answers.
     pub evaluations: BTreeMap<u64, Evaluation>,
     /// Votes of the teacher: version, row and vote.
     pub taught: Vec<(u64, u64, TeacherAnswer)>,
@@ -166,6 +185,7 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
     for row in history.evals.iter().filter(|row| row.purpose != POOLED) {
         recovery.restore_task(row)?;
     }
+    recovery.restore_evaluations(history)?;
     recovery.restore_drift(history)?;
     for answer in history.teacher_answers() {
         recovery.taught.push((answer.version, answer.row, answer.read()?));
@@ -186,6 +206,17 @@ impl Recovery {
             return None;
         }
         Drift::assess(config, &self.drift, &Rollbacks::from_points(self.points.get(..steps)?), saved_steps)
+    }
+
+    fn restore_evaluations(&mut self, history: &History) -> Result<(), Contradiction> {
+        for next in history.read_evaluations() {
+            let (version, evaluation) = next?;
+            if let Some(previous) = self.evaluations.values_mut().next_back() {
+                previous.forget_answers();
+            }
+            self.evaluations.insert(version, evaluation);
+        }
+        Ok(())
     }
 
     fn restore_drift(&mut self, history: &History) -> Result<(), Contradiction> {
@@ -230,16 +261,13 @@ impl Recovery {
         Ok(())
     }
 
-    /// Marks the row's task as done, and keeps its grades or its free response.
+    /// Marks the row's task as done, and keeps its free response.
     fn restore_task(&mut self, row: &EvalRow) -> Result<(), Contradiction> {
         let Some(kind) = TaskKind::named(&row.purpose) else {
             return Err(row.damaged(format!("unknown purpose {}", row.purpose)));
         };
         self.recovered.done.insert(Task { purpose: kind, step: row.version, slot: row.slot });
-        if kind.grades() || kind.trains() {
-            let outcome: Graded = row.read()?;
-            self.evaluations.entry(row.version).or_default().add(row.slot, row.row, kind, outcome);
-        } else if kind != TaskKind::Teach && !kind.checks_drift() {
+        if !is_graded(kind) && kind != TaskKind::Teach && !kind.checks_drift() {
             // Answers that are not kept are read too, so that damage is found. `recover` reads the others.
             let answer: TeacherAnswer = row.read()?;
             if kind == TaskKind::Spell

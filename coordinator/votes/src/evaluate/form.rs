@@ -1,12 +1,11 @@
 //! Tells a gain in the form of the answers, as a prompt can bring it, from a gain in their content. Pure.
 
-use super::{Evaluation, Gain, QuestionResults, average};
-use quorum_core::TaskKind;
+use super::{Evaluation, Gain, average};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
 /// An answer of fewer words is short already.
-const MIN_LONG_WORDS: usize = 3;
+const MIN_LONG_WORDS: u32 = 3;
 
 /// The start model's greedy accuracy without and with the instruction that Quorum chose.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -25,9 +24,9 @@ impl PromptEffect {
         let mut differences = Vec::new();
         for question in prompted.questions.values() {
             let Some(bare_question) = by_row.get(&question.row) else { continue };
-            let bare_score = bare_question.greedy_score()?;
+            let bare_score = bare_question.greedy?;
             bare_scores.push(bare_score);
-            differences.push(question.greedy_score()? - bare_score);
+            differences.push(question.greedy? - bare_score);
         }
         let gain = Gain::from_differences(&differences)?;
         let bare = average(&bare_scores);
@@ -52,26 +51,18 @@ impl PromptEffect {
     }
 }
 
-impl QuestionResults {
-    /// The words of the greedy answer; `None` if none could be read.
-    fn count_answer_words(&self) -> Option<usize> {
-        let answer = self.result(TaskKind::EvalGreedy)?.answers.first()?.as_ref()?;
-        Some(answer.split_whitespace().count())
-    }
-}
-
 impl Evaluation {
     /// The change in greedy accuracy that comes from the questions whose answer became readable or much shorter.
     pub(super) fn measure_gain_in_form(&self, after: &Evaluation) -> f64 {
         let mut changes = Vec::new();
         for (index, old) in &self.questions {
             let Some(new) = after.questions.get(index) else { continue };
-            let has_new_form = match (old.count_answer_words(), new.count_answer_words()) {
+            let has_new_form = match (old.answer_words, new.answer_words) {
                 (None, Some(_)) => true,
                 (Some(before), Some(now)) => before >= MIN_LONG_WORDS && 2 * now <= before,
                 (_, None) => false,
             };
-            let change = new.greedy_score().unwrap_or(0.0) - old.greedy_score().unwrap_or(0.0);
+            let change = new.greedy.unwrap_or(0.0) - old.greedy.unwrap_or(0.0);
             changes.push(if has_new_form { change } else { 0.0 });
         }
         average(&changes)
@@ -83,6 +74,7 @@ mod tests {
     use super::super::Graded;
     use super::*;
     use crate::outcome::{Outcome, TestRows};
+    use quorum_core::TaskKind;
 
     /// Ten rows for each answer, whose label is "lung".
     fn evaluate(answers: [Option<&str>; 4]) -> Evaluation {

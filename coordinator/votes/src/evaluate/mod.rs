@@ -3,6 +3,7 @@
 mod form;
 mod graded;
 mod metrics;
+mod question;
 mod rewards;
 
 pub use form::PromptEffect;
@@ -12,120 +13,20 @@ pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_in
 pub use rewards::{RewardGain, RewardMetrics};
 
 use crate::interval::{SCORE, interval};
-use metrics::ratio;
+use question::{QuestionAnswers, QuestionScores};
 use quorum_core::task::TaskKind;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// All results for one question under one version.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct QuestionResults {
-    pub row: u64,
-    by_kind: BTreeMap<TaskKind, Graded>,
-}
-
-impl QuestionResults {
-    /// The result for one task kind.
-    fn result(&self, kind: TaskKind) -> Option<&Graded> {
-        self.by_kind.get(&kind)
-    }
-
-    fn is_complete(&self) -> bool {
-        TaskKind::EVALUATION.into_iter().all(|kind| self.result(kind).is_some())
-    }
-
-    fn greedy_score(&self) -> Option<f64> {
-        self.result(TaskKind::EvalGreedy).map(Graded::share)
-    }
-
-    fn sampled_score(&self) -> Option<f64> {
-        self.result(TaskKind::EvalSampled).map(Graded::share)
-    }
-
-    fn cool_score(&self) -> Option<f64> {
-        self.result(TaskKind::EvalCool).map(Graded::share)
-    }
-
-    fn vote_score(&self) -> Option<f64> {
-        self.result(TaskKind::EvalSampled).map(Graded::vote_share)
-    }
-
-    fn greedy_score_if_valid(&self) -> Option<f64> {
-        if self.valid() == Some(1.0) { self.greedy_score() } else { None }
-    }
-
-    fn truncated_share(&self) -> Option<f64> {
-        let sampled = self.result(TaskKind::EvalSampled)?;
-        Some(ratio(sampled.truncated as usize, sampled.correct.len()))
-    }
-
-    /// The names of its labelled fields, or one `None` without a schema.
-    fn parts(&self) -> Vec<Option<&str>> {
-        let fields = self.result(TaskKind::EvalGreedy).map_or(&[][..], |graded| &graded.fields);
-        if fields.is_empty() { vec![None] } else { fields.iter().map(|field| Some(field.name.as_str())).collect() }
-    }
-
-    /// With a schema: 1 if the greedy response is a valid object, and otherwise 0.
-    fn valid(&self) -> Option<f64> {
-        self.result(TaskKind::EvalGreedy)?.valid.map(f64::from)
-    }
-
-    /// Its line in a file of results, or that of one of its fields.
-    fn line(&self, field: Option<&str>) -> Value {
-        let grade = |kind| self.result(kind)?.part(field);
-        let greedy = grade(TaskKind::EvalGreedy);
-        let sampled = grade(TaskKind::EvalSampled);
-        let mut line = serde_json::json!({
-            "row": self.row,
-            "greedy": greedy.is_some_and(|graded| graded.correct.first() == Some(&true)),
-            "greedy_answer": greedy.and_then(|graded| graded.answers.first().cloned().flatten()),
-            "correct": sampled.map(Graded::count_right),
-            "correct_cool": grade(TaskKind::EvalCool).map(Graded::count_right),
-            "samples": sampled.map(|graded| graded.correct.len()),
-            "vote": sampled.is_some_and(|graded| graded.vote_correct),
-            "vote_answer": sampled.and_then(|graded| graded.vote.clone()),
-        });
-        if let Some(field) = field {
-            line["field"] = field.into();
-            line["valid"] = (self.valid() == Some(1.0)).into();
-        }
-        if let Some(f1) = sampled.and_then(|graded| graded.f1.as_ref()) {
-            line["f1"] = serde_json::json!({
-                "greedy": greedy.map_or(0.0, Graded::share),
-                "mean": average(&f1.samples),
-                "mean_cool": grade(TaskKind::EvalCool).map_or(0.0, Graded::share),
-                "vote": f1.vote,
-                "pass": f1.samples.iter().copied().fold(0.0, f64::max),
-            });
-        }
-        if let Some(reward) = self.greedy_reward() {
-            line["reward"] = reward.into();
-            line["reward_mean"] = self.sampled_reward().into();
-        }
-        let whole = self.result(TaskKind::EvalGreedy);
-        if let Some(set) = whole.and_then(|graded| graded.set.as_deref()) {
-            line["set"] = set.into();
-        }
-        // The line of a row's first field has the texts of all.
-        if let Some(texts) =
-            whole.and_then(|graded| graded.texts.as_ref()).filter(|_| self.parts().first() == Some(&field))
-        {
-            line["question"] = texts.question.as_str().into();
-            line["label"] = texts.label.as_str().into();
-            line["response"] = texts.response.as_str().into();
-        }
-        line
-    }
-}
-
 /// One figure of a question, from 0 to 1. `None` if the result that it needs is missing.
-type Measure = fn(&QuestionResults) -> Option<f64>;
+type Measure = fn(&QuestionScores) -> Option<f64>;
 
 /// One version's results, by prompt index.
 #[derive(Debug, Clone, Default)]
 pub struct Evaluation {
-    questions: BTreeMap<u32, QuestionResults>,
+    questions: BTreeMap<u32, QuestionScores>,
+    answers: BTreeMap<u32, QuestionAnswers>,
     /// Cached, because every status request reads them.
     metrics: OnceLock<EvalMetrics>,
 }
@@ -133,12 +34,15 @@ pub struct Evaluation {
 impl Evaluation {
     /// Adds one graded lease.
     pub fn add(&mut self, index: u32, row: u64, kind: TaskKind, outcome: Graded) {
-        // Scores and features are only read from the ledger, and would dominate the memory of a large run.
-        let outcome = Graded { scores: None, features: None, ..outcome };
         self.metrics.take();
-        let question = self.questions.entry(index).or_default();
-        question.row = row;
-        question.by_kind.insert(kind, outcome);
+        let answers = self.answers.entry(index).or_default();
+        answers.add(row, kind, outcome);
+        self.questions.insert(index, answers.score());
+    }
+
+    /// Frees the answers to the complete questions, which only [`Self::lines`] and [`Self::tails`] need.
+    pub fn forget_answers(&mut self) {
+        self.answers.retain(|index, _| !self.questions[index].is_complete());
     }
 
     /// Number of questions with at least one result.
@@ -165,12 +69,12 @@ impl Evaluation {
     }
 
     fn compute_metrics(&self) -> EvalMetrics {
-        let greedy = self.measure_all(QuestionResults::greedy_score);
-        let mean = self.measure_all(QuestionResults::sampled_score);
-        let cool = self.measure_all(QuestionResults::cool_score);
-        let vote = self.measure_all(QuestionResults::vote_score);
-        let truncated = self.measure_all(QuestionResults::truncated_share);
-        let valid = Vec::from_iter(self.questions.values().filter_map(QuestionResults::valid));
+        let greedy = self.measure_all(|question| question.greedy);
+        let mean = self.measure_all(|question| question.sampled);
+        let cool = self.measure_all(|question| question.cool);
+        let vote = self.measure_all(|question| question.vote);
+        let truncated = self.measure_all(|question| question.truncated);
+        let valid = Vec::from_iter(self.questions.values().filter_map(|question| question.valid));
         EvalMetrics {
             greedy: average(&greedy),
             mean: average(&mean),
@@ -191,22 +95,22 @@ impl Evaluation {
 
     fn accuracy_by_set(&self) -> Vec<FieldAccuracy> {
         let mut scores: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
-        for graded in self.questions.values().filter_map(|question| question.result(TaskKind::EvalGreedy)) {
-            if let Some(set) = &graded.set {
-                scores.entry(set).or_default().push(graded.share());
+        for question in self.questions.values() {
+            if let Some(set) = &question.set {
+                scores.entry(set).or_default().extend(question.greedy);
             }
         }
         scores.iter().map(|(set, scores)| FieldAccuracy::from_scores(set, scores)).collect()
     }
 
     fn accuracy_by_field(&self) -> Vec<FieldAccuracy> {
-        let greedy = || self.questions.values().filter_map(|question| question.result(TaskKind::EvalGreedy));
+        let all_scores = || self.questions.values().flat_map(|question| &question.fields);
         let mut fields: Vec<FieldAccuracy> = Vec::new();
-        for FieldGrade { name, .. } in greedy().flat_map(|graded| &graded.fields) {
+        for (name, _) in all_scores() {
             if fields.iter().any(|field| field.name == *name) {
                 continue;
             }
-            let scores = Vec::from_iter(greedy().filter_map(|graded| graded.part(Some(name))).map(Graded::share));
+            let scores = Vec::from_iter(all_scores().filter(|(other, _)| other == name).map(|(_, score)| *score));
             fields.push(FieldAccuracy::from_scores(name, &scores));
         }
         fields
@@ -218,13 +122,14 @@ impl Evaluation {
             let differences: Option<Vec<f64>> = self.list_differences(after, measure).collect();
             Gain::from_differences(&differences?)
         };
-        let where_valid = self.list_differences(after, QuestionResults::greedy_score_if_valid).flatten();
+        let greedy_if_valid: Measure = |question| question.greedy.filter(|_| question.valid == Some(1.0));
+        let where_valid = self.list_differences(after, greedy_if_valid).flatten();
         Some(Gains {
-            greedy: gain_in(QuestionResults::greedy_score)?,
-            mean: gain_in(QuestionResults::sampled_score)?,
-            mean_cool: gain_in(QuestionResults::cool_score)?,
-            vote: gain_in(QuestionResults::vote_score)?,
-            valid: gain_in(QuestionResults::valid),
+            greedy: gain_in(|question| question.greedy)?,
+            mean: gain_in(|question| question.sampled)?,
+            mean_cool: gain_in(|question| question.cool)?,
+            vote: gain_in(|question| question.vote)?,
+            valid: gain_in(|question| question.valid),
             where_valid: Gain::from_differences(&Vec::from_iter(where_valid)),
             reward: self.measure_reward_gain(after),
             in_form: self.measure_gain_in_form(after),
@@ -244,14 +149,14 @@ impl Evaluation {
 
     /// The end of the greedy response, if stored, for each of [`Self::lines`].
     pub fn tails(&self) -> impl Iterator<Item = Option<String>> {
-        let tail = |question: &QuestionResults| question.result(TaskKind::EvalGreedy)?.tail.clone();
-        self.questions.values().flat_map(move |question| vec![tail(question); question.parts().len()])
+        let tail = |question: &QuestionAnswers| question.result(TaskKind::EvalGreedy)?.tail.clone();
+        self.answers.values().flat_map(move |question| vec![tail(question); question.parts().len()])
     }
 
     /// One JSON line per question, in prompt order; with a schema, one for each of its labelled fields.
     pub fn lines(&self) -> String {
         let mut lines = String::new();
-        for question in self.questions.values() {
+        for question in self.answers.values() {
             for field in question.parts() {
                 lines += &format!("{}\n", question.line(field));
             }
@@ -385,5 +290,10 @@ mod tests {
         assert!(gains.greedy.interval[0] < 0.25, "paired over questions");
         assert!(gains.greedy.interval[1] > 0.25, "paired over questions");
         assert!(evaluation.gain(&Evaluation::default()).is_none());
+
+        better.forget_answers();
+        assert_eq!(better.lines(), "");
+        assert_eq!(better.metrics(4).unwrap().greedy, 1.0);
+        assert_eq!(evaluation.gain(&better), Some(gains));
     }
 }

@@ -1,8 +1,7 @@
 //! The scores that a run's reward functions give its held-out responses.
 
-use super::{Evaluation, Gain, QuestionResults, average};
+use super::{Evaluation, Gain, QuestionScores, average};
 use crate::interval::interval;
-use quorum_core::task::TaskKind;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -49,34 +48,23 @@ impl fmt::Display for RewardGain {
     }
 }
 
-impl QuestionResults {
-    pub(super) fn greedy_reward(&self) -> Option<f64> {
-        self.result(TaskKind::EvalGreedy)?.average_reward()
-    }
-
-    pub(super) fn sampled_reward(&self) -> Option<f64> {
-        self.result(TaskKind::EvalSampled)?.average_reward()
-    }
-}
-
 impl Evaluation {
     /// `None` if no function has scored the responses. A question that could not be sampled counts as 0.
     pub(super) fn measure_rewards(&self) -> Option<RewardMetrics> {
-        let mut greedy_results = self.questions.values().filter_map(|question| question.result(TaskKind::EvalGreedy));
-        let decides = greedy_results.find_map(|graded| graded.rewards.as_ref())?.decides;
-        let greedy = self.measure_all(QuestionResults::greedy_reward);
+        let decides = self.questions.values().find(|question| question.greedy_reward.is_some())?.reward_decides;
+        let greedy = self.measure_all(|question| question.greedy_reward);
         Some(RewardMetrics {
             greedy: average(&greedy),
             greedy_interval: interval(&greedy, find_range(&greedy)),
-            mean: average(&self.measure_all(QuestionResults::sampled_reward)),
+            mean: average(&self.measure_all(|question| question.sampled_reward)),
             decides,
         })
     }
 
     pub(super) fn measure_reward_gain(&self, after: &Self) -> Option<RewardGain> {
         let decides = self.measure_rewards().and(after.measure_rewards())?.decides;
-        let scores = [self, after].map(|evaluation| evaluation.measure_all(QuestionResults::greedy_reward));
-        let or_zero = |question: &QuestionResults| Some(question.greedy_reward().unwrap_or(0.0));
+        let scores = [self, after].map(|evaluation| evaluation.measure_all(|question| question.greedy_reward));
+        let or_zero = |question: &QuestionScores| Some(question.greedy_reward.unwrap_or(0.0));
         let differences = Vec::from_iter(self.list_differences(after, or_zero).flatten());
         Some(RewardGain::measure(&scores.concat(), &differences, decides))
     }
@@ -92,6 +80,7 @@ mod tests {
     use super::super::{BestStep, FunctionScores, Graded};
     use super::*;
     use crate::outcome::{Level, Outcome, TestRows};
+    use quorum_core::task::TaskKind;
     use std::collections::BTreeMap;
 
     /// Forty questions, which are all right or all wrong.

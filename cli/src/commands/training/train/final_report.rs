@@ -100,13 +100,13 @@ fn write_report(inputs: &RunInputs, dir: &RunDir) -> anyhow::Result<Report> {
     let skipped = skipped::report(inputs, &history.quarantine);
     let mut report = report(&history, &dir.path().display().to_string(), questions, per_step, skipped)?;
 
-    let recovery = quorum_store::ledger::recover(&history, per_step)?;
-    for (version, evaluation) in &recovery.evaluations {
-        dir.write_evaluation(*version, report.steps, evaluation)?;
+    let mut tested = Vec::new();
+    for next in history.read_evaluations() {
+        let (step, evaluation) = next?;
+        dir.write_evaluation(step, report.steps, &evaluation)?;
+        tested.extend(evaluation.metrics(questions).map(|_| step));
     }
 
-    let tested = recovery.evaluations.iter().filter(|(_, evaluation)| evaluation.metrics(questions).is_some());
-    let tested = Vec::from_iter(tested.map(|(step, _)| *step));
     let checked = Vec::from_iter(report.drift.iter().flat_map(|drift| &drift.checks).map(|check| check.step));
     let reader = AnswerReader { dir: dir.path(), ledger: &Browser::new(&dir.ledger()), inputs };
     if let Some(&set) = reader.list(&tested, &checked, report.outcome.step)?.first().filter(|set| set.step > 0) {
