@@ -1,12 +1,18 @@
 //! The process's network: TCP, unless a simulation has replaced it.
 
+use hyper_util::client::legacy::connect::HttpConnector;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::task::JoinError;
 use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt;
+
+/// The round trip from which a peer counts as distant.
+pub const DISTANT: Duration = Duration::from_millis(5);
 
 static SIMULATED: OnceLock<Box<dyn Network>> = OnceLock::new();
 
@@ -52,7 +58,20 @@ pub async fn bind(address: SocketAddr) -> io::Result<Box<dyn Socket>> {
 }
 
 pub(crate) fn channel(endpoint: &Endpoint) -> Channel {
-    SIMULATED.get().map_or_else(|| endpoint.connect_lazy(), |network| network.channel(endpoint))
+    SIMULATED.get().map_or_else(|| connect_lazily(endpoint), |network| network.channel(endpoint))
+}
+
+fn connect_lazily(endpoint: &Endpoint) -> Channel {
+    let mut connector = HttpConnector::new();
+    connector.enforce_http(false);
+    connector.set_nodelay(true);
+    connector.set_keepalive(endpoint.get_tcp_keepalive());
+    // It is divided among the host's addresses, so that a dead one leaves time for the next.
+    connector.set_connect_timeout(endpoint.get_connect_timeout());
+    endpoint.connect_with_connector_lazy(connector.map_response(|stream| {
+        crate::os::keep_window_if_distant(stream.inner());
+        stream
+    }))
 }
 
 /// Runs `work` on a blocking thread. In a simulation it runs inline, because another thread would race with the
@@ -70,6 +89,7 @@ impl Socket for TcpListener {
         let (stream, peer) = Self::accept(self).await?;
         // Send small replies without delay. A failure here only costs latency.
         let _ = stream.set_nodelay(true);
+        crate::os::keep_window_if_distant(&stream);
         Ok((Box::new(stream), peer))
     }
 

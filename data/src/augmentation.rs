@@ -70,22 +70,34 @@ pub fn apply(image: &RgbImage, augmentation: u32, config: &AugmentationConfig, s
     let noise = 255.0 * f64::from(config.noise.max(0.0));
     // Repeating the edges would draw strokes from any letter that touches them.
     let margin = (!config.crop).then(|| average_edges(image));
-    let is_within = |position: f64, side: u32| (-0.5..=f64::from(side) - 0.5).contains(&position);
+    let sampler = Sampler::new(image);
+    let width = image.width() as usize;
     let mut out = RgbImage::new(image.width(), image.height());
-    for (x, y, pixel) in out.enumerate_pixels_mut() {
-        let (sx, sy) = affine.source(f64::from(x), f64::from(y));
-        let is_inside = is_within(sx, image.width()) && is_within(sy, image.height());
-        let sample = margin.filter(|_| !is_inside).unwrap_or_else(|| bilinear(image, sx, sy));
-        let offset = (u64::from(y) * u64::from(image.width()) + u64::from(x)) * 3;
-        for (channel, value) in sample.into_iter().enumerate() {
+    let mut row = vec![[0.0; 3]; width];
+    for (y, bytes) in out.chunks_exact_mut((3 * width).max(1)).enumerate() {
+        for (x, pixel) in row.iter_mut().enumerate() {
+            let (sx, sy) = affine.source(f64::from(x as u32), f64::from(y as u32));
+            *pixel = match margin {
+                Some(colour) if !sampler.contains(sx, sy) => colour,
+                _ => sampler.interpolate(sx, sy),
+            };
+        }
+        for (index, (byte, value)) in bytes.iter_mut().zip(row.as_flattened()).enumerate() {
             let mut value = (value - 127.5) * gain + 127.5 + lift;
             if noise > 0.0 {
-                value += around(&mut stream, 64 + offset + channel as u64, noise);
+                value += around(&mut stream, (64 + y * 3 * width + index) as u64, noise);
             }
-            pixel.0[channel] = value.round().clamp(0.0, 255.0) as u8;
+            *byte = round_to_byte(value);
         }
     }
     out
+}
+
+/// The nearest byte, with halves rounded up. `f64::round` is a call to libm on most x86-64 builds.
+#[inline(always)]
+fn round_to_byte(value: f64) -> u8 {
+    let whole = value as u8;
+    whole.saturating_add(u8::from(value - f64::from(whole) >= 0.5))
 }
 
 /// The mean colour of the outermost pixels.
@@ -130,6 +142,7 @@ impl Affine {
         Self { centre: [(width - 1.0) / 2.0, (height - 1.0) / 2.0], shift, cos: cos / scale, sin: sin / scale }
     }
 
+    #[inline(always)]
     fn source(&self, x: f64, y: f64) -> (f64, f64) {
         let dx = x - self.centre[0] - self.shift[0];
         let dy = y - self.centre[1] - self.shift[1];
@@ -153,19 +166,62 @@ fn sin_cos(x: f64) -> (f64, f64) {
     (series(x, 2), series(1.0, 1))
 }
 
-/// Interpolates RGB at a fractional position. Outside the image, uses the nearest edge pixel.
-fn bilinear(image: &RgbImage, x: f64, y: f64) -> [f64; 3] {
-    let x = x.clamp(0.0, f64::from(image.width() - 1));
-    let y = y.clamp(0.0, f64::from(image.height() - 1));
-    let left = x.floor() as u32;
-    let top = y.floor() as u32;
-    let right = (left + 1).min(image.width() - 1);
-    let below = (top + 1).min(image.height() - 1);
-    let fx = x - f64::from(left);
-    let fy = y - f64::from(top);
-    let corners = [(left, top), (right, top), (left, below), (right, below)].map(|(cx, cy)| image.get_pixel(cx, cy).0);
-    let weights = [(1.0 - fx) * (1.0 - fy), fx * (1.0 - fy), (1.0 - fx) * fy, fx * fy];
-    [0, 1, 2].map(|channel| corners.iter().zip(weights).map(|(c, w)| f64::from(c[channel]) * w).sum())
+/// Reads an image between its pixels.
+struct Sampler<'a> {
+    pixels: &'a [[u8; 3]],
+    width: usize,
+    /// The position of the last pixel.
+    last_x: f64,
+    last_y: f64,
+}
+
+impl<'a> Sampler<'a> {
+    fn new(image: &'a RgbImage) -> Self {
+        Self {
+            pixels: image.as_raw().as_chunks().0,
+            width: image.width() as usize,
+            last_x: f64::from(image.width()) - 1.0,
+            last_y: f64::from(image.height()) - 1.0,
+        }
+    }
+
+    #[inline(always)]
+    fn contains(&self, x: f64, y: f64) -> bool {
+        x >= -0.5 && x <= self.last_x + 0.5 && y >= -0.5 && y <= self.last_y + 0.5
+    }
+
+    /// RGB at a fractional position, bilinear. Outside the image, uses the nearest edge pixel.
+    #[inline(always)]
+    fn interpolate(&self, x: f64, y: f64) -> [f64; 3] {
+        let (left, fx) = split_position(x, self.last_x);
+        let (top, fy) = split_position(y, self.last_y);
+        // A neighbour without weight may lie outside the image.
+        let to_right = usize::from(fx > 0.0);
+        let to_below = if fy > 0.0 { self.width } else { 0 };
+        let at = top * self.width + left;
+
+        let mut sum = [0.0; 3];
+        let mut add = |at: usize, weight: f64| {
+            let [red, green, blue] = self.pixels[at];
+            sum[0] += f64::from(red) * weight;
+            sum[1] += f64::from(green) * weight;
+            sum[2] += f64::from(blue) * weight;
+        };
+        add(at, (1.0 - fx) * (1.0 - fy));
+        add(at + to_right, fx * (1.0 - fy));
+        add(at + to_below, (1.0 - fx) * fy);
+        add(at + to_below + to_right, fx * fy);
+        sum
+    }
+}
+
+/// The whole and the fractional part of the nearest position between 0 and `last`.
+#[inline(always)]
+fn split_position(position: f64, last: f64) -> (usize, f64) {
+    let position = if position > 0.0 { position } else { 0.0 };
+    let position = if position < last { position } else { last };
+    let whole = position as u32;
+    (whole as usize, position - f64::from(whole))
 }
 
 #[cfg(test)]
@@ -211,6 +267,14 @@ mod tests {
         let config = AugmentationConfig { count: 4, noise: 0.02, ..AugmentationConfig::default() };
         let bytes = apply(&picture(), 1, &config, 77).into_raw();
         assert_eq!(&blake3::hash(&bytes).to_hex()[..16], "1b50571f70b721b4");
+    }
+
+    #[test]
+    fn bytes_are_rounded_as_by_the_standard_library() {
+        let halves = (-4..520).map(|half| f64::from(half) / 2.0);
+        for value in halves.flat_map(|half| [half.next_down(), half, half.next_up()]) {
+            assert_eq!(round_to_byte(value), value.round().clamp(0.0, 255.0) as u8, "{value}");
+        }
     }
 
     #[test]

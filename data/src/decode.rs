@@ -3,6 +3,8 @@
 //! byte of 16-bit colours, alpha composited on white, EXIF orientation applied. It differs where Pillow would lose the
 //! image: 16-bit grey is scaled and not clipped, and an image that white would blank gets a black ground.
 
+mod jpeg;
+
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageFormat, ImageReader, RgbImage};
 use quorum_core::config::DataSection;
@@ -73,18 +75,21 @@ fn choose_ground(picture: &DynamicImage) -> u8 {
     if is_blank { 0 } else { u8::MAX }
 }
 
-/// Checks size and header alone.
+/// Finds whatever [`decode`] would refuse, and gives the width and height that it would.
 ///
 /// # Errors
-/// As [`decode`], as far as the header shows.
-pub fn check_header(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-    guarded(|| open(bytes, limits).map(|_| ()))
+/// As [`decode`].
+pub fn check(bytes: &[u8], limits: &Limits) -> Result<(u32, u32), DecodeError> {
+    match jpeg::keep_top(bytes) {
+        Some(top) if decode(&top, limits).is_ok() => dimensions(bytes, limits),
+        _ => decode(bytes, limits).map(|image| image.dimensions()),
+    }
 }
 
 /// Width and height in pixels as [`decode`] would give them, turned. No pixel is read.
 ///
 /// # Errors
-/// As [`check_header`].
+/// As [`decode`], as far as the header shows.
 pub fn dimensions(bytes: &[u8], limits: &Limits) -> Result<(u32, u32), DecodeError> {
     use Orientation::{Rotate90, Rotate90FlipH, Rotate270, Rotate270FlipH};
     guarded(|| {
@@ -139,39 +144,13 @@ fn open<'a>(bytes: &'a [u8], limits: &Limits) -> Result<Box<dyn ImageDecoder + '
         return Err(DecodeError::Unreadable(format!("{width} × {height} pixels")));
     }
     if format == Some(ImageFormat::Jpeg) {
-        let scans = jpeg_scans(bytes)?;
+        let truncated = || DecodeError::Unreadable("the JPEG file is truncated: it has no end marker".to_string());
+        let scans = jpeg::count_scans(bytes).ok_or_else(truncated)?;
         if scans.saturating_mul(pixels) > max.saturating_mul(MAX_SCANS) {
             return Err(DecodeError::TooMuchWork { width, height, scans, max });
         }
     }
     Ok(Box::new(decoder))
-}
-
-/// The number of scans of a whole JPEG file. A file without its end marker is cut off, which the decoder would fill
-/// with grey.
-fn jpeg_scans(bytes: &[u8]) -> Result<u64, DecodeError> {
-    const START_OF_SCAN: u8 = 0xda;
-    const END: u8 = 0xd9;
-    let mut scans = 0;
-    let mut at = 2;
-    while let Some(found) =
-        bytes.get(at..).and_then(|rest| rest.windows(2).position(|w| w[0] == 0xff && is_marker(w[1])))
-    {
-        let Some(&marker) = bytes.get(at + found + 1) else { break };
-        at += found + 2;
-        if marker == END {
-            return Ok(scans);
-        }
-        scans += u64::from(marker == START_OF_SCAN);
-        let Some(length) = bytes.get(at..at + 2) else { break };
-        at += usize::from(length[0]) << 8 | usize::from(length[1]);
-    }
-    Err(DecodeError::Unreadable("the JPEG file is truncated: it has no end marker".to_string()))
-}
-
-/// Not a byte of image data, padding or a restart.
-fn is_marker(byte: u8) -> bool {
-    !matches!(byte, 0x00 | 0x01 | 0xff | 0xd0..=0xd8)
 }
 
 /// Any pixel type to RGB with 8 bits.

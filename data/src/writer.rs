@@ -40,17 +40,25 @@ const TEXT_COLUMNS: [TextColumn; 7] = [
 /// # Errors
 /// `DataError::Write` names the file and the reason.
 pub fn write_parquet(path: &Path, records: &[Record]) -> Result<(), DataError> {
-    let wrong = |reason: String| DataError::Write { path: path.to_path_buf(), reason };
-    let file = File::create(path).map_err(|e| wrong(e.to_string()))?;
-    write(file, records).map_err(|e| wrong(e.to_string()))
+    write_parquet_at(1, path, records)
 }
 
-fn write(file: File, records: &[Record]) -> parquet::errors::Result<()> {
+/// As [`write_parquet`], with this `level` of zstd. The highest ones take seconds for a few dozen photographs.
+///
+/// # Errors
+/// As for [`write_parquet`].
+pub fn write_parquet_at(level: i32, path: &Path, records: &[Record]) -> Result<(), DataError> {
+    let wrong = |reason: String| DataError::Write { path: path.to_path_buf(), reason };
+    let file = File::create(path).map_err(|e| wrong(e.to_string()))?;
+    write(file, level, records).map_err(|e| wrong(e.to_string()))
+}
+
+fn write(file: File, level: i32, records: &[Record]) -> parquet::errors::Result<()> {
     let texts: Vec<TextColumn> = TEXT_COLUMNS
         .into_iter()
         .filter(|(name, get)| *name == "problem" || records.iter().any(|r| get(r).is_some()))
         .collect();
-    let mut writer = begin_file(file, &build_batch(&texts, &[])?, properties(&texts)?)?;
+    let mut writer = begin_file(file, &build_batch(&texts, &[])?, properties(level, &texts)?)?;
     let mut rest = records;
     while let Some(rows) = rest.split_off(..group_length(rest)).filter(|rows| !rows.is_empty()) {
         writer.write(&build_batch(&texts, rows)?)?;
@@ -86,8 +94,8 @@ fn build_batch(texts: &[TextColumn], rows: &[Record]) -> parquet::errors::Result
 }
 
 /// zstd, because thousands of small PNG files share their headers; dictionaries only where values repeat.
-fn properties(texts: &[TextColumn]) -> parquet::errors::Result<WriterPropertiesBuilder> {
-    let level = ZstdLevel::try_new(19)?;
+fn properties(level: i32, texts: &[TextColumn]) -> parquet::errors::Result<WriterPropertiesBuilder> {
+    let level = ZstdLevel::try_new(level)?;
     let bytes = ColumnPath::from(vec!["images".to_string(), "list".into(), "element".into(), "bytes".into()]);
     Ok(WriterProperties::builder()
         .set_compression(Compression::ZSTD(level))

@@ -166,7 +166,6 @@ impl Link {
         let mut endpoint = Endpoint::from_shared(url.clone())
             .map_err(|e| address(e.to_string()))?
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .tcp_keepalive(Some(KEEPALIVE))
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE)

@@ -61,6 +61,9 @@ pub(crate) unsafe fn interrupt_threads(handler: extern "C" fn(libc::c_int)) -> V
     }
 }
 
+/// macOS has no BBR.
+pub fn keep_window_if_distant(_socket: &impl std::os::fd::AsFd) {}
+
 fn text(buffer: &[u8]) -> Option<String> {
     Some(CStr::from_bytes_until_nul(buffer).ok()?.to_string_lossy().into_owned())
 }

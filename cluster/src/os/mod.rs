@@ -1,6 +1,8 @@
 //! Everything that Linux and macOS do differently: the process table, threads, memory, the owners of sockets,
-//! and ending with the parent process.
+//! TCP's congestion control, and ending with the parent process.
 
+#[cfg(target_os = "linux")]
+mod congestion;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(target_os = "macos")]
@@ -13,7 +15,7 @@ mod socket_owner;
 mod tests;
 
 #[cfg(target_os = "linux")]
-pub use {linux::*, socket_owner::is_own_socket};
+pub use {congestion::keep_window_if_distant, linux::*, socket_owner::is_own_socket};
 #[cfg(target_os = "macos")]
 pub use {macos::*, portable::*};
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]

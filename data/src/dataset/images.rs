@@ -16,7 +16,7 @@ use super::name::quoted;
 use super::picture::{ImageCell, is_image};
 use super::stored::{MAX_INLINE_BYTES, Reread, StoredImage, read_file};
 use super::{ImageCheck, OpenOptions};
-use crate::decode::{DecodeError, decode, dimensions};
+use crate::decode::{DecodeError, check, dimensions};
 use crate::fault::Fault;
 use crate::pages::{DocumentFormat, PageSelection, split_page_name, split_range_name};
 use crate::record::ImageBytes;
@@ -167,13 +167,12 @@ impl<'a> Loader<'a> {
 
     fn check(&self, bytes: Vec<u8>, name: Option<String>, origin: Option<Origin>) -> Result<ImageBytes, DecodeError> {
         let limits = &self.options.limits;
-        let decode = || decode(&bytes, limits).map(|image| image.dimensions());
         let dimensions = match &self.options.check {
             ImageCheck::Header => dimensions(&bytes, limits)?,
             ImageCheck::Unless(decoded) if decoded.contains(&blake3::hash(&bytes)) => {
-                dimensions(&bytes, limits).or_else(|_| decode())?
+                dimensions(&bytes, limits).or_else(|_| check(&bytes, limits))?
             }
-            ImageCheck::Full | ImageCheck::Unless(_) => decode()?,
+            ImageCheck::Full | ImageCheck::Unless(_) => check(&bytes, limits)?,
         };
         // The header alone may be unreadable where the whole decodes. Such an image has no entry to answer for it.
         let origin =

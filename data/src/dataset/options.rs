@@ -14,10 +14,10 @@ const CELL_BYTES: u64 = 7 << 10;
 /// How thoroughly images are looked at on opening.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ImageCheck {
-    /// Decode each once, so that no damaged image is met in the middle of a run.
+    /// Check that each decodes, so that no damaged image is met in the middle of a run.
     #[default]
     Full,
-    /// Decode each, unless it has one of these hashes, with which it has been decoded before.
+    /// The same, unless it has one of these hashes, with which it has been checked before.
     Unless(Arc<HashSet<blake3::Hash>>),
     /// Size and header only.
     Header,

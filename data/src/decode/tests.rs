@@ -90,7 +90,7 @@ fn limits_are_kept_and_named() {
     assert!(decode(&bytes, &Limits { max_pixels: 54, ..Limits::default() }).is_ok());
     let few_bytes = Limits { max_bytes: 10, ..Limits::default() };
     assert!(decode(&bytes, &few_bytes).unwrap_err().to_string().contains("data.max_image_bytes = 10"));
-    assert!(check_header(&bytes, &few_pixels).is_err());
+    assert!(dimensions(&bytes, &few_pixels).is_err());
 }
 
 #[test]
@@ -180,4 +180,28 @@ fn no_image_is_lost_to_its_depth_or_its_ground() {
 
     let drawn = |ink| DynamicImage::ImageLumaA8(image::ImageBuffer::from_raw(2, 1, vec![0, 0, ink, 255]).unwrap());
     assert_eq!([read(drawn(255)), read(drawn(0))], [[0, 255], [255, 0]]);
+}
+
+#[test]
+fn a_check_refuses_the_damaged_photographs_that_decoding_does() {
+    let picture = RgbImage::from_fn(96, 160, |x, y| [(x * y) as u8, (3 * x) as u8, (x ^ y) as u8].into());
+    let mut whole = Vec::new();
+    picture.write_to(&mut Cursor::new(&mut whole), ImageFormat::Jpeg).unwrap();
+    let limits = Limits { max_pixels: 1 << 16, ..Limits::default() };
+    assert_eq!(decode(&jpeg::keep_top(&whole).unwrap(), &limits).unwrap().dimensions(), (96, 32));
+
+    let mut stream = quorum_core::seed::Stream::named("damage", &[1]);
+    let mut refused = 0;
+    for case in 0..1500 {
+        let mut bytes = whole.clone();
+        // The tables are at the start.
+        let reach = if case % 2 == 0 { 700 } else { bytes.len() };
+        let at = stream.bits(3 * case) as usize % reach;
+        let value = if case % 3 == 0 { 0xff } else { stream.bits(3 * case + 1) as u8 };
+        bytes[at..].iter_mut().take(1 + stream.bits(3 * case + 2) as usize % 3).for_each(|byte| *byte = value);
+        let decoded = decode(&bytes, &limits).map(|image| image.dimensions());
+        assert_eq!(check(&bytes, &limits), decoded, "case {case}");
+        refused += usize::from(decoded.is_err());
+    }
+    assert!((100..1400).contains(&refused), "{refused}");
 }

@@ -7,6 +7,7 @@ use crate::capacity::Capacity;
 use crate::engine_actor::EngineHandle;
 use crate::error::WorkerError;
 use futures::future::try_join;
+use quorum_cluster::network::DISTANT;
 use quorum_proto::v1;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -14,8 +15,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Leasing ahead is worthwhile if a round trip takes at least this long.
-const DISTANT: Duration = Duration::from_millis(5);
 /// The next batch is leased this many times as early as fetching it should take.
 const MARGIN: f64 = 2.0;
 /// A batch that takes this many times as long as the fetching gains little, and might outlast the next one's leases.

@@ -15,7 +15,7 @@ use mnist::Scans;
 pub use params::Params;
 use part::{Item, Labels};
 use quorum_data::record::Record;
-use quorum_data::writer::write_parquet;
+use quorum_data::writer::write_parquet_at;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,7 @@ pub fn run(args: &BundleArgs) -> Result<()> {
 fn write_part(out: &Path, name: &str, records: impl Iterator<Item = Record>) -> Result<()> {
     let path = out.join(format!("{name}.parquet"));
     let records = records.collect::<Vec<_>>();
-    write_parquet(&path, &records)?;
+    write_parquet_at(19, &path, &records)?;
     println!("{}: {} questions, {} bytes", path.display(), records.len(), fs::metadata(&path)?.len());
     Ok(())
 }
