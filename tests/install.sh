@@ -3,6 +3,7 @@
 # the checkout.
 # Usage: tests/install.sh executables [DIRECTORY]   copies of those in target/release
 #        tests/install.sh archive FILE              from deploy/release/build.sh
+#        tests/install.sh wheel FILE                from deploy/release/wheel.sh
 #        tests/install.sh git [CARGO_OPTION...]     `cargo install` of HEAD, from a clone that is then removed
 #        tests/install.sh pip | uv                  `pip install` or `uv tool install` of HEAD
 set -euo pipefail
@@ -28,6 +29,10 @@ commit_copy() {
 case "${1:-}" in
     executables) cp "${2:-target/release}"/{quorum,coordinator,learner,rollout-worker} "$scratch/bin" ;;
     archive) tar -xzf "$2" -C "$scratch" --strip-components=1 --wildcards '*/bin/*' ;;
+    wheel)
+        python3 -m venv "$scratch"
+        "$scratch/bin/pip" install -q --disable-pip-version-check "$2"
+        ;;
     git)
         commit_copy
         cargo install --locked --git "file://$scratch/$name" quorum --features cpu --root "$scratch" "${@:2}"
@@ -44,7 +49,7 @@ case "${1:-}" in
         "$scratch/uv/bin/pip" install -q --disable-pip-version-check uv
         UV_TOOL_DIR=$scratch/tools UV_TOOL_BIN_DIR=$scratch/bin "$scratch/uv/bin/uv" tool install --no-cache "git+file://$scratch/$name"
         ;;
-    *) echo "usage: $0 executables [DIRECTORY] | archive FILE | git [CARGO_OPTION...] | pip | uv" >&2; exit 2 ;;
+    *) echo "usage: $0 executables [DIRECTORY] | archive FILE | wheel FILE | git [CARGO_OPTION...] | pip | uv" >&2; exit 2 ;;
 esac
 
 export PATH="$scratch/bin:$PATH" QUORUM_CACHE_DIR="$scratch/cache"
@@ -68,5 +73,9 @@ if [ "$1" != executables ]; then
     timeout 900 quorum train --preset digits-mm-upt --workers 2 --out mm-upt --progress plain \
         --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0 2>&1 | tee mm-upt.log
     grep -q '^improved: ' mm-upt.log || { echo "$0: the preset digits-mm-upt did not improve its model" >&2; exit 1; }
+    cp -r "$checkout"/assets.hidden/{model,data/unlabelled.parquet} "$scratch"
+    timeout 900 quorum train "$scratch/unlabelled.parquet" --model "$scratch/model" --workers 2 --steps 4 --out plain \
+        --set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0
+    [ "$(wc -l <plain/metrics.jsonl)" = 4 ] || { echo "$0: the plain command did not train" >&2; exit 1; }
 fi
 echo "install ($1): ok"
