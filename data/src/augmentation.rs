@@ -303,8 +303,8 @@ mod tests {
         let affine = Affine { centre: [19.5, 11.5], shift: [3.0, 0.0], cos: 1.0, sin: 0.0 };
         let (x, y) = affine.source(10.0, 5.0);
         assert_eq!((x, y), (7.0, 5.0));
-        assert_eq!(bilinear(&picture(), -5.0, 30.0), bilinear(&picture(), 0.0, 23.0));
-        assert_eq!(bilinear(&picture(), 1.5, 0.0)[0], 9.0);
+        assert_eq!(Sampler::new(&picture()).interpolate(-5.0, 30.0), Sampler::new(&picture()).interpolate(0.0, 23.0));
+        assert_eq!(Sampler::new(&picture()).interpolate(1.5, 0.0)[0], 9.0);
     }
 
     #[test]

@@ -58,7 +58,7 @@ fn lossy_files_are_near_pillow_inks_and_inverted_inks_included() {
 #[test]
 fn a_jpeg_of_many_scans_is_refused_before_decoding() {
     let bytes = fixture("progressive.jpg");
-    let scans = jpeg_scans(&bytes).unwrap();
+    let scans = jpeg::count_scans(&bytes).unwrap();
     assert!((6..=12).contains(&scans), "{scans}");
     let exact = Limits { max_pixels: 37 * 22, ..Limits::default() };
     assert!(decode(&bytes, &exact).is_ok());
