@@ -13,6 +13,8 @@ use tower::ServiceExt;
 
 /// The round trip from which a peer counts as distant.
 pub const DISTANT: Duration = Duration::from_millis(5);
+/// The limit for looking up a name, connecting and TLS together. A dead name server alone takes 5 seconds.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 static SIMULATED: OnceLock<Box<dyn Network>> = OnceLock::new();
 
@@ -68,7 +70,7 @@ fn connect_lazily(endpoint: &Endpoint) -> Channel {
     connector.set_keepalive(endpoint.get_tcp_keepalive());
     // It is divided among the host's addresses, so that a dead one leaves time for the next.
     connector.set_connect_timeout(endpoint.get_connect_timeout());
-    endpoint.connect_with_connector_lazy(connector.map_response(|stream| {
+    endpoint.clone().connect_timeout(SETUP_TIMEOUT).connect_with_connector_lazy(connector.map_response(|stream| {
         crate::os::keep_window_if_distant(stream.inner());
         stream
     }))
