@@ -41,6 +41,8 @@ class Case:
     command: list[str]
     # If given, the command is timed until this is true of its output so far, and then interrupted.
     has_arrived: Callable[[str], bool] | None = None
+    # Whether later cases need what it writes.
+    is_needed: bool = False
 
 
 def write_rows(file: Path, rows: Iterable[dict[str, str]]) -> Path:
@@ -122,7 +124,7 @@ def list_run_cases(evaluations: int, folder: Path) -> Iterator[Case]:
     run = folder / size
     settings = ["eval.every=1", "eval.questions=256", "eval.samples=2", "rollout.prompts_per_step=2"]
     options = [f"--steps={evaluations - 1}", f"--out={run}", *PORTS, *(f"--set={setting}" for setting in settings)]
-    yield Case("train to the end", size, ["quorum", "train", "--preset=digits-grpo", *options])
+    yield Case("train to the end", size, ["quorum", "train", "--preset=digits-grpo", *options], is_needed=True)
     yield Case("view", size, ["quorum", "view", str(run), "--http=127.0.0.1:0"], has_status)
     yield Case("export", size, ["quorum", "export", str(run), f"--to={run} export", "--step=last"])
     export = f"import quorum_vlm; quorum_vlm.export({str(run)!r}, {f'{run} Python'!r}, step='last')"
@@ -157,8 +159,9 @@ def measure(case: Case, log: Path) -> str:
 
     os.kill(process.pid, signal.SIGINT)
     _, status, usage = os.wait4(process.pid, 0)
-    # 3 is a verdict on the model or the data.
-    if not has_arrived and os.waitstatus_to_exitcode(status) not in (0, 3):
+    # These rows hold nothing that the model could learn, and status 3 says so.
+    expected = (0, 3) if re.search("probe|trial", case.name) else (0,)
+    if not has_arrived and os.waitstatus_to_exitcode(status) not in expected:
         sys.exit(f"{case.name} failed on {case.size}:\n{log.read_text()}")
     return f"{seconds:.2f},{usage.ru_maxrss // 1024}"
 
@@ -173,7 +176,7 @@ def main() -> None:
         folder = Path(name)
         for case in list_cases(folder, random.Random(arguments.seed)):
             line = f"{case.name},{case.size}"
-            if re.search(arguments.only, line):
+            if case.is_needed or re.search(arguments.only, line):
                 print(f"{line},{measure(case, folder / 'log')}", flush=True)
 
 

@@ -19,7 +19,7 @@ import os
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import mean
 from typing import Any
@@ -150,6 +150,7 @@ def compare(tokens: int, rounds: int, scratch: Path) -> None:
     workload = write_workload(scratch, PROMPTS, RESPONSES, tokens)
     settings = choose_settings(workload)
     peer_type = str(settings.dtype).removeprefix("torch.")
+    time_trl(replace(workload, tokens=2), settings, scratch / "warm-up")
     for turn in range(1, rounds + 1):
         folder = scratch / f"round-{turn}"
         cold = time_quorum(workload, folder / "cold", folder / "cache")
