@@ -19,7 +19,7 @@ fn bad_input_gets_one_line() {
     let cases: [(&[&str], &[&str]); 12] = [
         (&["--device", "cuda:0"], &["--device", "--workers"]),
         #[cfg(not(feature = "s3"))]
-        (&["--set", "run.mirror=s3://bucket/run"], &["run.mirror", "--features quorum-coordinator/s3"]),
+        (&["--set", "run.mirror=s3://bucket/run"], &["run.mirror", "--features s3"]),
         #[cfg(feature = "s3")]
         (&["--set", "run.mirror=s3://bu cket/run"], &["bu cket"]),
         (&["--set", "run.step=3"], &["`run.step`", "`run.steps`"]),

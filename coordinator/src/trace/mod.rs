@@ -78,8 +78,8 @@ fn collector(flag: Option<&str>) -> anyhow::Result<Option<String>> {
     }
     if let Some(url) = flag {
         anyhow::bail!(
-            "--otlp {url}: this coordinator was built without traces; build it with `cargo build --release --features \
-             quorum-coordinator/otel`, or take --trace, which needs no collector"
+            "--otlp {url}: this coordinator was built without traces; build or install it with `--features \
+             otel`, or take --trace, which needs no collector"
         );
     }
     if found.is_some() {

@@ -7,9 +7,7 @@ use super::bucket::Bucket;
 pub enum MirrorError {
     #[error("`{0}` is not a valid mirror location; give s3://BUCKET/PREFIX")]
     Address(String),
-    #[error(
-        "this coordinator was built without S3: build it with `cargo build --release --features quorum-coordinator/s3`"
-    )]
+    #[error("this coordinator was built without S3: build or install it with `--features s3`")]
     NotBuilt,
     #[error(
         "{place}: {action}: {reason}; are AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for another \

@@ -127,8 +127,9 @@ pub fn reference() -> String {
     let mut out = String::from(
         "# Configuration keys\n\n<!-- Generated from doc comments by `cargo run --release -p xtask -- config-docs`. \
          -->\n\nLater sources override earlier ones: the defaults, `--preset`, `--config FILE`, `--recipe`, \
-         `--short-answers`, the environment variable `QUORUM_SET` (`key=value;key=value`), flags such as `--model`, \
-         and `--set KEY=VALUE`. `quorum config` prints the result, and `quorum config --explain KEY` describes one key \
+         `--short-answers`, the environment variable `QUORUM_SET` (`key=value;key=value`), and then flags such as \
+         `--model` and `--set KEY=VALUE`, in their order. \
+         `quorum config` prints the result, and `quorum config --explain KEY` describes one key \
          with its allowed values.\n\nDefaults follow the MM-UPT paper, or its code where the paper is silent. The \
          exceptions are nucleus sampling, which is off, and `data.min_pixels`, `data.max_pixels` and \
          `eval.max_new_tokens`, whose published values are in `configs/qwen2.5-vl-*.toml`. Quorum also drops a group \
