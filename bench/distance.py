@@ -55,7 +55,7 @@ def parse_options() -> argparse.Namespace:
         "--congestion-control",
         default=Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
         metavar="NAME",
-        help="TCP's, such as cubic or bbr (default: this machine's)",
+        help="the hosts' default, such as cubic or bbr; 'lock cubic' keeps Quorum from choosing BBR",
     )
     parser.add_argument("--certs", action="store_true", help="use `quorum certs`, for releases without --host")
     options = parser.parse_args()
