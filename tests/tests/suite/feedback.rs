@@ -136,10 +136,3 @@ fn a_probe_does_not_fault_a_preset_on_its_own_model() {
     let foreign = read_stderr(coordinator(&probe).args(["--model", quorum_tests::TINY_MODEL]));
     assert!(foreign.contains("--short-answers"), "{foreign}");
 }
-
-#[test]
-fn a_probe_refuses_a_schema() {
-    let probe = ["probe", "--preset=digits-mm-upt", "--prompts=4", "--schema=docs/invoice/invoice.json"];
-    let stderr = read_stderr(&mut coordinator(&probe));
-    assert!(stderr.contains("does not work with data.schema"), "{stderr}");
-}

@@ -56,6 +56,7 @@ fn belongings(home: &Path, page: &str) {
         .for_each(|name| link(name, "tests/fixtures/tiny_digits/questions.parquet"));
     ["tests", "deploy"].iter().for_each(|name| link(name, name));
     link("scans", "tests/fixtures/documents");
+    link("pairs.jsonl", "tests/fixtures/grading/grading_pairs.jsonl");
     for name in ["invoices", "invoice.json", "a.jsonl", "b.jsonl", "c.jsonl"] {
         link(name, &format!("docs/invoice/{name}"));
     }

@@ -47,7 +47,6 @@ impl ProbeSetup {
     /// Writes to `dir` the first `prompts` questions that a run would use, plus a blank-image copy of each one that has
     /// images.
     pub fn prepare(request: &RunRequest, config: &RunConfig, prompts: u32, dir: &Path) -> anyhow::Result<Self> {
-        anyhow::ensure!(config.data.schema.is_empty(), "this command does not work with data.schema; remove it");
         let mut train = training_data(config)?;
         check_skipped("data.train", config, &train)?;
         let mut config = config.clone();
