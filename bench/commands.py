@@ -123,6 +123,7 @@ def list_run_cases(evaluations: int, folder: Path) -> Iterator[Case]:
     size = f"{evaluations} evaluations of 256 rows"
     run = folder / size
     settings = ["eval.every=1", "eval.questions=256", "eval.samples=2", "rollout.prompts_per_step=2"]
+    settings += ["sentinel.on_trip=note"]
     options = [f"--steps={evaluations - 1}", f"--out={run}", *PORTS, *(f"--set={setting}" for setting in settings)]
     yield Case("train to the end", size, ["quorum", "train", "--preset=digits-grpo", *options], is_needed=True)
     yield Case("view", size, ["quorum", "view", str(run), "--http=127.0.0.1:0"], has_status)

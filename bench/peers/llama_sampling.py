@@ -1,11 +1,12 @@
 """Times the sampling of 10 responses of SmolVLM-256M beside llama.cpp in Q8_0, on all cores of an idle machine.
 
-    pip install huggingface_hub
-    python bench/peers/llama_sampling.py LLAMA_BATCHED_BENCH > llama-sampling.csv    # with `quorum` on the PATH
+    pip install torch transformers sentencepiece
+    python bench/peers/llama_sampling.py LLAMA_CPP > llama-sampling.csv    # with a release build on the PATH
 
-Build `llama-batched-bench` for this CPU (GGML_NATIVE). Both sides read one shared prompt, and then decode 256 tokens
-for each response. No image is encoded. Quorum's time is that of a training run, so it includes its adapters, the
-softmax, the draws and its messages, which llama.cpp's does not. llama.cpp gets the faster of its two attentions.
+LLAMA_CPP is a checkout of llama.cpp whose build/ has `llama-batched-bench`, compiled for this CPU (GGML_NATIVE).
+Both sides read one shared prompt, and then decode 256 tokens for each response. No image is encoded. Quorum's time is
+that of a training run, so it includes its adapters, the softmax, the draws and the rewards, which llama.cpp's does
+not. llama.cpp gets the faster of its two kinds of attention.
 """
 
 import argparse
@@ -24,10 +25,11 @@ TOKENS = 256
 PROMPT_TOKENS = 82
 
 
-def export_decoder(run: Path, folder: Path) -> Path:
+def export_decoder(run: Path, folder: Path, llama_cpp: Path) -> Path:
     command = ["quorum", "export", str(run), f"--to={folder}", "--step=0", "--format=gguf", "--dtype=q8_0"]
+    command += [f"--converter={llama_cpp / 'convert_hf_to_gguf.py'}"]
     subprocess.run(command, check=True, stdout=sys.stderr)
-    return next(file for file in folder.glob("*.gguf") if "mmproj" not in file.name)
+    return folder / "model.gguf"
 
 
 def time_llama(program: Path, model: Path, flash_attention: str) -> float:
@@ -39,10 +41,11 @@ def time_llama(program: Path, model: Path, flash_attention: str) -> float:
     return float(json.loads(result)["t"])
 
 
-def compare(workload: Workload, program: Path, rounds: int, scratch: Path) -> None:
+def compare(workload: Workload, llama_cpp: Path, rounds: int, scratch: Path) -> None:
     # This run fills the cache of the images' features.
     time_quorum(workload, scratch / "first", scratch / "cache")
-    model = export_decoder(scratch / "first", scratch / "gguf")
+    model = export_decoder(scratch / "first", scratch / "gguf", llama_cpp)
+    program = llama_cpp / "build/bin/llama-batched-bench"
     print("round,quorum_seconds,llama_seconds,speedup")
     for turn in range(1, rounds + 1):
         ours = time_quorum(workload, scratch / f"round-{turn}", scratch / "cache").sampling
@@ -52,13 +55,13 @@ def compare(workload: Workload, program: Path, rounds: int, scratch: Path) -> No
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("program", type=Path, metavar="LLAMA_BATCHED_BENCH")
+    parser.add_argument("llama_cpp", type=Path, metavar="LLAMA_CPP")
     parser.add_argument("--rounds", type=int, default=3)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         scratch = Path(folder)
         workload = write_workload(scratch, prompts=1, responses=RESPONSES, tokens=TOKENS)
-        compare(workload, arguments.program, arguments.rounds, scratch)
+        compare(workload, arguments.llama_cpp, arguments.rounds, scratch)
 
 
 if __name__ == "__main__":

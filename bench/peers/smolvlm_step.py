@@ -13,7 +13,7 @@ MODEL = "HuggingFaceTB/SmolVLM-256M-Instruct"
 QUESTION = "Describe this image in detail."
 RATE = 1e-6
 # The first does not count.
-STEPS = 3
+STEPS = 2
 # A special token that the model practically never writes.
 UNUSED_TOKEN = "<empty_output>"
 
