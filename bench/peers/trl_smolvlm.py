@@ -118,6 +118,7 @@ def time_trl(workload: Workload, settings: PeerSettings, folder: Path) -> float:
         gradient_accumulation_steps=PROMPTS * RESPONSES // settings.micro_batch,
         num_generations=RESPONSES,
         max_completion_length=workload.tokens,
+        generation_kwargs={"min_new_tokens": workload.tokens},
         beta=0,
         max_steps=1,
         learning_rate=RATE,
