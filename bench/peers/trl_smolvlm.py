@@ -31,7 +31,14 @@ import transformers
 import trl
 from PIL import Image
 from random_reward import reward_randomly
-from smolvlm_step import QUESTION, RATE, Workload, check_length, time_quorum, write_workload
+from smolvlm_step import (
+    QUESTION,
+    RATE,
+    Workload,
+    check_length,
+    time_quorum,
+    write_workload,
+)
 
 PROMPTS = 2
 RESPONSES = 8
