@@ -440,7 +440,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: aafd88746c2d6874dd5a17bf244f2effab7fda3e373115c85def25863b50ce30
+        checksum/config: 557657db5e81a51be97a32e92f5d614bcc4f60ee3388a3eee01abbfc4fa1081d
       labels:
         app.kubernetes.io/component: coordinator
         app.kubernetes.io/instance: quorum
@@ -603,7 +603,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: aafd88746c2d6874dd5a17bf244f2effab7fda3e373115c85def25863b50ce30
+        checksum/config: 557657db5e81a51be97a32e92f5d614bcc4f60ee3388a3eee01abbfc4fa1081d
       labels:
         app.kubernetes.io/component: learner
         app.kubernetes.io/instance: quorum
