@@ -66,7 +66,7 @@ def write_endless_model(folder: Path) -> Path:
 
 
 def check_length(side: str, length: float, workload: Workload) -> None:
-    if length < 0.9 * workload.tokens:
+    if length < 0.98 * workload.tokens:
         sys.exit(f"{side}'s responses have {length:.1f} tokens on average, and not {workload.tokens}")
 
 
