@@ -68,12 +68,12 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
     let ruler = Ruler::new(config, processor);
     let n = data.len();
     let take = if sample == 0 { n } else { sample.min(n) };
-    let indices: Vec<usize> = (0..take).map(|i| i * n / take.max(1)).collect();
-    let lengths = ruler.lengths(data, &indices, Followed::for_training(config));
+    let records = Vec::from_iter((0..take).map(|i| &data.records()[i * n / take]));
+    let lengths = ruler.lengths(&records, Followed::for_training(config));
     let mut first: Vec<String> = data.skipped_rows().iter().take(LISTED).map(ToString::to_string).collect();
     let mut skipped = data.skipped_count();
     let mut good: Vec<Length> = Vec::with_capacity(lengths.len());
-    for (&i, length) in indices.iter().zip(lengths) {
+    for (record, length) in records.iter().zip(lengths) {
         let fault = match length {
             Ok(length) => ruler.too_long(&length).or_else(|| {
                 good.push(length);
@@ -83,15 +83,14 @@ pub fn measure(config: &RunConfig, processor: &Processor, data: &Dataset, sample
         };
         if let Some(reason) = fault {
             skipped += 1;
-            let row = data.get(i).map_or(0, |r| r.row);
-            first.push(format!("{}, row {row}: {reason}", data.path().display()));
+            first.push(format!("{}, row {}: {reason}", data.path().display(), record.row));
         }
     }
     first.truncate(LISTED);
     let spread = |of: fn(&Length) -> usize| Spread::from_values(good.iter().map(|l| of(l) as u64).collect());
     Prompts {
         records: n as u64,
-        measured: indices.len() as u64,
+        measured: records.len() as u64,
         tokens: spread(|l| l.prompt.tokens),
         image_tokens: spread(|l| l.prompt.image_tokens),
         patches: spread(|l| l.prompt.patches),

@@ -50,8 +50,6 @@ pub enum Unmeasured {
     Image(#[from] DecodeError),
     #[error(transparent)]
     Prompt(#[from] ModelError),
-    #[error("there is no such row")]
-    NoRecord,
     #[error("measuring this part of the data ended abnormally")]
     Failed,
 }
@@ -167,13 +165,9 @@ impl<'a> Ruler<'a> {
         }
     }
 
-    /// Measures the records at `indices` in parallel, preserving order.
-    pub fn lengths(&self, data: &Dataset, indices: &[usize], followed: Followed) -> Vec<Result<Length, Unmeasured>> {
-        let one = |&i: &usize| match data.get(i) {
-            Some(record) => self.length(record, followed),
-            None => Err(Unmeasured::NoRecord),
-        };
-        quorum_core::parallel::each(indices, one, || Err(Unmeasured::Failed))
+    /// Measures these records in parallel, preserving order.
+    pub fn lengths(&self, records: &[&Record], followed: Followed) -> Vec<Result<Length, Unmeasured>> {
+        quorum_core::parallel::each(records, |record| self.length(record, followed), || Err(Unmeasured::Failed))
     }
 
     /// Skips every record that cannot be encoded or is too long for the model.

@@ -14,6 +14,8 @@ const SPARE_PARTS: usize = 8;
 const OUTLIER_ROWS: usize = 20;
 /// An image gets a multiple of this many tokens, so that similar data gets the same bound.
 const TOKEN_STEP: usize = 64;
+/// The rows that are checked at once, on all cores.
+const BATCH_ROWS: usize = 512;
 
 /// The bounds on tiles that are tried, the largest first.
 const TILES: [u32; 7] = [16, 12, 9, 6, 4, 2, 1];
@@ -70,14 +72,10 @@ pub fn fit_pixels(config: &mut RunConfig, processor: &mut Processor, sets: &[Pro
     };
     let ruler = Ruler::new(config, processor);
     let mut do_all_fit = true;
-    let mut may_save_rows = false;
-    for set in sets {
-        let records = Vec::from_iter(set.data.records());
-        for (record, fault) in records.iter().zip(ruler.find_faults(&records, set.followed)) {
-            do_all_fit &= fault.is_none();
-            may_save_rows |= fault.is_some() && !record.images.is_empty();
-        }
-    }
+    let may_save_rows = sets.iter().flat_map(|set| list_faulty_records(&ruler, set)).any(|record| {
+        do_all_fit = false;
+        !record.images.is_empty()
+    });
     if !may_save_rows {
         return FittedImages { note: None, do_all_fit };
     }
@@ -105,11 +103,19 @@ pub fn fit_pixels(config: &mut RunConfig, processor: &mut Processor, sets: &[Pro
     FittedImages { note: Some(note), do_all_fit: false }
 }
 
+/// The records that cannot be used. They are searched a batch at a time, so that a caller can stop early.
+fn list_faulty_records<'a>(ruler: &Ruler, set: &PromptSet<'a>) -> impl Iterator<Item = &'a Record> {
+    set.data.records().chunks(BATCH_ROWS).flat_map(|batch| {
+        let faults = ruler.find_faults(&Vec::from_iter(batch), set.followed);
+        batch.iter().zip(faults).filter_map(|(record, fault)| fault.map(|_| record))
+    })
+}
+
 /// The rows that can be measured.
 fn measure_rows<'a>(ruler: &Ruler, set: &PromptSet<'a>) -> Vec<MeasuredRow<'a>> {
-    let all: Vec<usize> = (0..set.data.len()).collect();
+    let records = Vec::from_iter(set.data.records());
     let mut rows = Vec::new();
-    for (record, length) in set.data.records().iter().zip(ruler.lengths(set.data, &all, set.followed)) {
+    for (record, length) in records.iter().zip(ruler.lengths(&records, set.followed)) {
         let Ok(length) = length else { continue };
         let is_too_long = ruler.too_long(&length).is_some();
         rows.push(MeasuredRow { record, followed: set.followed, length, is_too_long });
