@@ -23,8 +23,8 @@ fn every_kind_of_png_equals_pillow() {
 }
 
 #[test]
-fn a_jpeg_is_turned_by_its_exif_entry_and_near_pillow() {
-    assert!(largest_difference("rotated", "jpg") <= 3);
+fn a_jpeg_is_turned_by_its_exif_entry_and_equals_pillow() {
+    assert_eq!(largest_difference("rotated", "jpg"), 0);
 }
 
 /// Files made by Pillow, by name; the expectation is what Pillow makes of them.
@@ -47,12 +47,23 @@ fn the_other_formats_equal_pillow() {
 }
 
 #[test]
-fn lossy_files_are_near_pillow_inks_and_inverted_inks_included() {
-    for file in ["progressive.jpg", "grey.jpg", "cmyk.jpg", "cmyk_plain.jpg", "ycck.jpg", "lossy.webp"] {
-        let difference = differs_from_pillow(file);
-        println!("{file} {difference}");
-        assert!(difference <= 4, "{file} {difference}");
+fn jpegs_equal_pillow_inks_and_inverted_inks_included() {
+    for file in ["progressive.jpg", "grey.jpg", "cmyk.jpg", "cmyk_plain.jpg", "ycck.jpg"] {
+        assert_eq!(differs_from_pillow(file), 0, "{file}");
     }
+}
+
+/// `jpegtran -scans` gave each colour of progressive.jpg its own baseline scan, which changes no pixel.
+#[test]
+fn a_jpeg_with_a_scan_for_each_colour_reads_like_any_other() {
+    let read = |file| decode(&fixture(file), &Limits::default()).unwrap();
+    assert_eq!(jpeg::count_scans(&fixture("three_scans.jpg")), Some(3));
+    assert!(read("three_scans.jpg") == read("progressive.jpg"));
+}
+
+#[test]
+fn a_lossy_webp_is_near_pillow() {
+    assert!(differs_from_pillow("lossy.webp") <= 4);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 /// Raise it whenever a library or this crate renders or refuses any page differently.
-const RENDERER_VERSION: u32 = 12;
+const RENDERER_VERSION: u32 = 13;
 /// A page that takes more bytes as a PNG is a photograph or a scan, and is stored as a JPEG.
 const LARGEST_PNG: usize = 8 << 20;
 const JPEG_QUALITY: u8 = 95;
