@@ -134,5 +134,7 @@ fn a_probe_does_not_fault_a_preset_on_its_own_model() {
     let own = read_stderr(&mut coordinator(&probe));
     assert!(own.contains("answering") && !own.contains("--short-answers") && !own.contains("view.rotate"), "{own}");
     let foreign = read_stderr(coordinator(&probe).args(["--model", quorum_tests::TINY_MODEL]));
-    assert!(foreign.contains("--short-answers"), "{foreign}");
+    assert!(foreign.contains("view.rotate"), "{foreign}");
+    // The probe sees for itself whether the model boxes its answers.
+    assert!(!foreign.contains("do not ask for the answer"), "{foreign}");
 }

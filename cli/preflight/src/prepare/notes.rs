@@ -8,6 +8,7 @@ use quorum_core::config::{self, GroundTruth, RunConfig};
 use quorum_core::reward::RewardFunction;
 use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
+use quorum_votes::sample_only::SampleOnly;
 
 /// The recipes that also change how answers are read and images are shown.
 const SHORT_ANSWER_RECIPES: [&str; 4] = ["adapt", "ensemble", "ensemble_replay", "ensemble_fields"];
@@ -52,8 +53,9 @@ pub(super) fn collect_notes(
     } else {
         // A trial has seen how the model answers.
         let had_trial = request.decisions.iter().any(|decision| decision.topic == Topic::Prompt);
-        // So has the run that exported the model.
-        let is_known = had_trial || config::exported::has_settings(&config.model.path);
+        // So has the run that exported the model, and a probe is about to.
+        let is_probe = inputs.sample_only == Some(SampleOnly::Probe);
+        let is_known = had_trial || is_probe || config::exported::has_settings(&config.model.path);
         notes.extend(unusual_settings.into_iter().filter(|note| !is_known || note != unusual::UNASKED_BOX));
     }
     notes
