@@ -89,10 +89,11 @@ impl Bar {
         self.bar.take_if(|_| is_waiting != self.is_waiting);
         self.is_waiting = is_waiting;
         let action = if is_waiting { "waiting for another process's download" } else { "downloading" };
+        let style =
+            |pace: &str| make_style(&format!("{action} [{{bar:20}}] {{msg}}{pace}: {{prefix}}")).progress_chars("#-");
+        let is_new = self.bar.is_none();
         let bar = self.bar.get_or_insert_with(|| {
-            let style =
-                make_style(&format!("{action} [{{bar:20}}] {{msg}}, {{megabyte_rate}}, {{left}} left: {{prefix}}"));
-            let bar = start_download_bar().with_style(style.progress_chars("#-")).with_prefix(name.to_owned());
+            let bar = start_download_bar().with_style(style("")).with_prefix(name.to_owned());
             bar.with_position(seen.bytes()).with_message(seen.amount())
         });
         bar.update(|state| {
@@ -100,6 +101,11 @@ impl Bar {
             state.set_pos(seen.bytes());
         });
         bar.set_message(seen.amount());
+        // The bytes that came before the bar say nothing about the rate.
+        if is_new {
+            bar.reset_eta();
+            bar.set_style(style(", {megabyte_rate}, {left} left"));
+        }
     }
 }
 
