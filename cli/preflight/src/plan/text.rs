@@ -178,10 +178,11 @@ fn batch_text(out: &mut Sheet, b: &Amounts, questions: u64) {
     );
     line(out, "steps", format!("{} = {}", grouped(b.steps), count(b.optimizer_steps, "optimiser step")));
     line(out, "epochs over the data", format!("{:.2}", b.epochs));
-    for (name, rows) in [("labelled beforehand", b.teacher_leases), ("checked for drift", b.anchor_leases)] {
-        if rows > 0 {
-            line(out, name, count(rows, "row"));
-        }
+    if b.teacher_leases > 0 {
+        line(out, "labelled beforehand", count(b.teacher_leases, "row"));
+    }
+    if b.anchor_leases > 0 {
+        line(out, "checked for drift", format!("{}, in all checks together", count(b.anchor_leases, "row")));
     }
     if b.evaluations > 0 {
         line(out, "evaluations", format!("{} of {}", grouped(b.evaluations), count(questions, "row")));

@@ -15,8 +15,9 @@ use quorum_preflight::prepare::{RunRequest, configuration};
 use quorum_store::upgrade::LOADER;
 use std::process::ExitCode;
 
-const AFTER_TRIAL: &str = "a trial chooses the prompt, the images and the vote, as `quorum probe` shows; these figures \
-                           assume the longest responses and the largest images that your settings allow";
+const BEFORE_TRIAL: &str = "the run will probably need far less time and memory: these figures assume the longest \
+                            responses and the largest images, but a trial chooses the prompt, the images and the \
+                            vote; `quorum probe` makes that trial";
 /// The compute capabilities of common cards without bf16.
 const OLDER_CARDS: [(&str, f32); 4] = [("T4", 7.5), ("2080", 7.5), ("V100", 7.0), ("P100", 6.0)];
 
@@ -105,7 +106,8 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     let has_trial =
         situation.is_some_and(|known| known.scope == Scope::Everything && known.config.data.schema.is_empty());
     plan.notes.extend(decisions.iter().map(ToString::to_string));
-    plan.notes.extend(has_trial.then(|| AFTER_TRIAL.to_owned()));
+    // The notes follow the time, so this one comes first.
+    plan.notes.splice(..0, has_trial.then(|| BEFORE_TRIAL.to_owned()));
     plan.choices = decisions;
     plan
 }

@@ -107,7 +107,7 @@ impl Chooser<'_> {
         }
         let why = match situation.place {
             _ if has_adapters => "your settings name adapters",
-            Place::Cpu { .. } => "the paper's settings would take days on CPUs",
+            Place::Cpu { .. } => "the paper's settings are meant for GPUs",
             Place::Gpus { .. } if !reasons => "the paper's settings are for a model that reasons",
             Place::Gpus { holds_full_training: false } => "the paper's settings may not fit these GPUs",
             Place::Gpus { holds_full_training: true } => {
