@@ -121,7 +121,7 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
         ("run.steps=20 --kills 20", "run.steps=3 --kills 1"),
         // Random weights learn nothing, which only a named step exports.
         ("export runs/mine --to", "export runs/mine --step last --to"),
-        ("--model runs/mine --out", "--model runs/mine/checkpoints/step-000002 --out"),
+        ("--model runs/base --out", "--model runs/base/checkpoints/step-000002 --out"),
         ("export runs/fruit --to", "export runs/fruit --step last --to"),
         ("export runs/invoices --to", "export runs/invoices --step last --to"),
         ("quorum ", "exec quorum "),
