@@ -135,7 +135,9 @@ fn forming(source: crate::collective::CollectiveError) -> LearnerError {
 pub fn die_with_mpirun() {
     #[cfg(feature = "mpi")]
     if std::env::var_os("OMPI_COMM_WORLD_RANK").is_some() {
-        let tied = quorum_cluster::os::die_with_parent(Signal::KILL).is_ok();
+        use quorum_cluster::os::{Signal, die_with_parent};
+
+        let tied = die_with_parent(Signal::KILL).is_ok();
         if tied && std::os::unix::process::parent_id() == 1 {
             quorum_cluster::logging::fail("the mpirun of this rank is gone");
             std::process::exit(1);
