@@ -20,7 +20,7 @@ const ADAPTER_RECIPES: [&str; 3] = ["mm_upt_lora", "mm_upt_views", "mm_upt_choic
 pub enum Scope {
     /// The user has named a model and data, but no method.
     Everything,
-    /// The run has one of the [`ADAPTER_RECIPES`].
+    /// The run has one of the `ADAPTER_RECIPES`.
     RateAndOptions,
     /// The user has described a method by Quorum's own keys.
     Options,
