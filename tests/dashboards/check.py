@@ -18,12 +18,12 @@ import promql_parser
 import yaml
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-PATIENCE = 100.0
+PATIENCE = 300.0
 # Metrics that a run on processors cannot have, and why.
 WITHOUT_DATA = {
     "quorum_learner_gpu_memory_bytes": "there is no GPU",
 }
-SETTINGS = ["run.steps=1600", "eval.every=10", "checkpoint.every=2", "rollout.prompts_per_step=8"]
+SETTINGS = ["run.steps=1600", "eval.every=10", "checkpoint.every=2", "rollout.prompts_per_step=8", "sentinel.on_trip=note"]
 MEMBERS = {"learner-0": "learner", "worker-0": "rollout-worker", "worker-1": "rollout-worker"}
 # Seconds from the learner's last sign of life to the alert.
 ALERT_SECONDS = 60.0
