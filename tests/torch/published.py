@@ -7,7 +7,7 @@ import pytest
 import torch
 from cards import run_example
 from PIL import Image, ImageDraw
-from runs import coordinator, sets
+from runs import BY_TEXT, coordinator, sets
 from transformers import AutoModelForImageTextToText, AutoProcessor
 
 DESCRIBE = "Describe this image."
@@ -19,8 +19,7 @@ QUESTIONS = {
     GRANITE: "Convert this page to docling.",
 }
 TOKENS = 24
-# Random rewards give a gradient whatever the model says.
-ONE_STEP = ["run.steps=1", "rollout.reward=random", "rollout.group_size=6", "optim.warmup_steps=0"]
+ONE_STEP = [*BY_TEXT, "run.steps=1", "rollout.group_size=6", "optim.warmup_steps=0"]
 ONE_STEP += ["optim.learning_rate=1e-3", "forgetting.check=false", "cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0"]
 
 

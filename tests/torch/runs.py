@@ -19,9 +19,10 @@ ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("QUORUM_BIN", ROOT / "target/release"))
 TORCH = "learner.backend=torch"
 TIMEOUT = 900
-# For models with random weights. They seldom end a response, and the built-in rewards need one that has ended.
-RANDOM = ["rollout.reward=function", f"rollout.reward_functions=['{ROOT}/tests/torch/by_text.py:score']"]
-RANDOM += ["vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
+# Gives a gradient whatever the model says. The built-in rewards need a response that has ended.
+BY_TEXT = ["rollout.reward=function", f"rollout.reward_functions=['{ROOT}/tests/torch/by_text.py:score']"]
+# For models with random weights.
+RANDOM = [*BY_TEXT, "vote.extract.whole=true", "view.count=1", "rollout.max_new_tokens=6"]
 
 
 def coordinator(*args, check=True, **options):
