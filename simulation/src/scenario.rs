@@ -48,8 +48,10 @@ impl Scenario {
     pub fn new(seed: u64, prompts: Option<u32>, cut: Option<Cut>) -> Self {
         let mut dice = Dice::new("scenario", seed);
         let prompts = prompts.unwrap_or(dice.within(2..9) as u32);
+        // The answers are hashes, so a vote can collapse by chance. That must not end the run.
         let always = "preset=digits-grpo rollout.group_size=4 rollout.max_new_tokens=6 view.count=2 vote.min_votes=1 \
-                      optim.gradient_batches=1 eval.samples=2 cluster.insecure=true cluster.calls_per_second=0";
+                      optim.gradient_batches=1 eval.samples=2 cluster.insecure=true cluster.calls_per_second=0 \
+                      sentinel.on_trip=note";
         let modes =
             ["", "rollout.max_lag=1", "rollout.refill=2", "rollout.max_lag=3", "teacher.samples=4 teacher.every=3"];
         let mode = modes[seed as usize % modes.len()];
