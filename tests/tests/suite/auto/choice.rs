@@ -36,7 +36,7 @@ fn the_plain_command_takes_the_gpus_with_what_fits_them() {
     assert_contains(&small["choices"], &["train.lora.rank=8", "optim.learning_rate=1e-5"]);
     let large = Machine::new("none").plan("--model 3b --device auto:8xH100-80GB");
     assert_contains(&large["choices"], &["the paper's settings, because they fit"]);
-    assert_contains(&Machine::new("4090").plan("--model 3b --device cpu")["choices"], &["days on CPUs"]);
+    assert_contains(&Machine::new("4090").plan("--model 3b --device cpu")["choices"], &["meant for GPUs"]);
     assert_contains(Machine::new("t4").refuse("train questions.jsonl --model 3b"), &["does not fit on 1 × Tesla T4"]);
 
     // The stand-in for vLLM serves nothing, so the run ends in its trial. A resume must ask for the GPU again.
