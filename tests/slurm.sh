@@ -18,7 +18,7 @@ began=$SECONDS
 say() { echo "[$((SECONDS - began)) s] $*"; }
 
 settings=(--config tests/configs/small.toml --set run.steps=80 --set rollout.prompts_per_step=40 --set checkpoint.every=10 --set learner.reduction=fixed --set cluster.heartbeat_seconds=0.5
-  --set cluster.lease_seconds=20)
+  --set cluster.lease_seconds=20 --set sentinel.on_trip=note)
 say "the same run on one machine"
 "$scratch/bin/coordinator" --workers 1 "${settings[@]}" --set run.dir="$scratch/local" --progress plain > "$scratch/local.log" 2>&1 ||
   { cat "$scratch/local.log" >&2; failed "the local run failed"; }
