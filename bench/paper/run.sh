@@ -149,6 +149,9 @@ learner=(--set learner.backend=torch --ranks "$ranks" --learner-device "$devices
 serve() { echo "$vllm $(printf %q "$1") --max-model-len 20480"; }
 training=("${config[@]}" --model "$model" --data "$geometry#train" --test "$geometry#test" "${learner[@]}" --colocate --workers 1
     --engine-url "$urls" "${settings[@]}")
+# Random weights never end a response, so only a reward for its text gives a gradient.
+by_text=(rollout.reward=function "rollout.reward_functions=['tests/torch/by_text.py:score']" eval.rewards=false)
+[ -z "$small" ] || training+=("${by_text[@]/#/--set=}")
 
 say "doctor"
 once doctor coordinator doctor --seconds 1200 "${learner[@]}" --engine-url "${urls%%,*}" \
