@@ -62,6 +62,8 @@ def test_projector(tmp_path, family):
 def test_smolvlm(tmp_path, adapters):
     model = ["model.path=HuggingFaceTB/SmolVLM-256M-Instruct", "data.tiles=false", "learner.lanes=1"]
     small = ["rollout.prompts_per_step=2", "optim.gradient_batches=1", "optim.learning_rate=1e-6"]
+    # Version 0 samples both steps. Among 49,000 tokens, the rounding of an update is enough to draw another rare one.
+    small += ["rollout.max_lag=1", "forgetting.check=false"]
     compare(tmp_path, model + RANDOM + small + (LORA if adapters else []), ranks=[1, 2])
 
 
