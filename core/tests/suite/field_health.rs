@@ -38,6 +38,19 @@ fn a_field_that_changes_is_named() {
 }
 
 #[test]
+fn eight_fields_are_named_and_the_others_are_counted() {
+    for (fields, ending) in [(1, "at the start)"), (8, "at the start)"), (10, "at the start) and 2 other fields")] {
+        let (health, _) = follow(|step| {
+            let share = if step < 10 { 0.3 } else { 1.0 };
+            Value::from_iter((0..fields).map(|field| (format!("absent_by_field/f{field}"), share)))
+        });
+        let finding = &health.reasons[0].text;
+        assert_eq!(finding.matches("`f").count(), fields.min(8), "{finding}");
+        assert!(finding.ends_with(ending), "{finding}");
+    }
+}
+
+#[test]
 fn a_small_rise_counts_only_if_it_stands_out_from_the_scatter_of_the_steps() {
     let judge = |late: [f64; 3]| {
         let share = |step: u64| (if step < 10 { [0.01, 0.03, 0.02] } else { late })[step as usize % 3];

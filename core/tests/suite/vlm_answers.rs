@@ -2,6 +2,7 @@
 //! The fixtures are model-labelled.
 
 use quorum_core::answer::benchmark::{anls, relaxed_accuracy, vqa_accuracy};
+use quorum_core::answer::options::Readings;
 use quorum_core::answer::{Choices, ExtractRule, Grader, Notation, equivalent, extract, opened_thought};
 use quorum_core::reward::{Pool, RewardSource, rewards};
 use quorum_core::types::Completion;
@@ -70,6 +71,8 @@ fn answers_are_extracted_whole() {
         assert!(equivalent(&found, answer), "{text}: {found}");
     }
     assert_eq!(extract("Neither A nor B is correct.", &rule), None);
+    assert_eq!(extract("B is correct. So option B is correct.", &rule).as_deref(), Some("B"));
+    assert_eq!(extract("B is correct. Option C is correct.", &rule), None);
 }
 
 #[test]
@@ -121,6 +124,17 @@ fn an_options_letter_text_and_index_are_one_answer() {
         assert!(with(Choices::in_question("Which?\n(A) cat\n(B) dog\nBe brief.")).same("dog", "B"));
         assert!(with(Choices::new([("cantaloupe".into(), "melon".into())])).same("A cantaloupe", "melon"));
     }
+}
+
+#[test]
+fn a_small_letter_names_an_option_only_before_that_options_text() {
+    let options = list("cat|dog");
+    let read = |label| Readings::new(label, &options).letter;
+    assert_eq!(["b) dog", "(a) Cat.", "b) cat", "b) 5"].map(read), [Some(1), Some(0), None, None]);
+
+    let grader = Grader::from(Notation::Wide).with_choices(Choices::lettered(&options));
+    assert!(grader.same("b) dog", "B"));
+    assert!(!grader.same("b) 5", "B"));
 }
 
 #[test]

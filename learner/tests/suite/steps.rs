@@ -376,6 +376,7 @@ fn after_a_rollback_a_step_is_that_of_a_learner_that_never_went_astray() {
     let heads = [plain(), plain(), back(good.clone()), plain(), back(v1::CheckpointRef::default()), careful];
     let astray = run(&config, (0..).zip(heads).map(|(n, head)| step(n, head)).collect());
     assert_eq!([astray.digest(2), astray.digest(3)], [straight.digest(0), straight.digest(1)]);
+    assert_eq!(astray.commits[2].timings["learner_tokens_per_second"], 0.0, "a rollback trains on nothing");
 
     let damaged = run(&config, vec![step(0, back(v1::CheckpointRef { manifest: "0".repeat(64), ..good }))]);
     assert!(damaged.result.unwrap_err().to_string().contains("step-000001, which is damaged"));

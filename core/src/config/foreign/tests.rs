@@ -1,5 +1,6 @@
 //! Translates small experiments, and compares them with settings that were worked out by hand.
 
+use super::tree::Tree;
 use crate::config::{ALIASES, Conversion, Examined, RunConfig, examine, list_given_keys, load};
 use crate::reward::LabelReward;
 
@@ -248,6 +249,17 @@ fn references_cannot_expand_without_bound() {
         let mistakes = read(&yaml, &[]).mistakes;
         assert!(matches!(&mistakes[..], [one] if one.contains("8 MiB")), "{mistakes:?}");
     }
+}
+
+#[test]
+fn too_many_keys_and_too_long_a_key_are_refused() {
+    let with_keys = |count: usize| String::from_iter((0..count).map(|n| format!("k{n}: {{a: 1, b: {{}}}}\n")));
+    assert!(Tree::parse(&with_keys(2500)).is_ok());
+    assert_eq!(Tree::parse(&(with_keys(2500) + "last: 1")).unwrap_err(), "it has more than 5000 keys");
+
+    let with_key_of = |bytes: usize| format!("outer: {{{}: 1}}", "k".repeat(bytes));
+    assert!(Tree::parse(&with_key_of(490)).is_ok());
+    assert_eq!(Tree::parse(&with_key_of(500)).unwrap_err(), "it has a key of more than 500 bytes");
 }
 
 #[test]

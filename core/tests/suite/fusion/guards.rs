@@ -94,6 +94,17 @@ fn a_partial_voter_costs_the_other_rows_neither_their_label_nor_their_confidence
 }
 
 #[test]
+fn a_partial_voter_is_trusted_less_the_fewer_rows_it_answers() {
+    let whole = seeing(voter("whole", 1.0, truth), "a", truth);
+    let score_of_part = |rows: usize| {
+        let part = only(voter("part", 1.0, truth), 0..rows);
+        fuse_all(&[&whole, &part]).fuser.weighing.consistency.unwrap()[1]
+    };
+    let scores = [40, 300, ROWS].map(score_of_part);
+    assert!(scores[0] < 0.9 && scores[0] < scores[1] && scores[1] < scores[2], "{scores:?}");
+}
+
+#[test]
 fn a_small_pool_favours_the_voter_that_knows_rare_answers_but_not_the_surer_model() {
     let small = |known: fn(usize) -> usize, confidence: f32| {
         let mut ballots = seeing(voter("small", 1.0, known), "a", truth)[..24].to_vec();

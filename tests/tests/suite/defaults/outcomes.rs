@@ -3,6 +3,7 @@
 use super::Lab;
 use crate::drift::RUINOUS;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const TESTED: [&str; 3] = ["eval.enabled=true", "eval.questions=96", "eval.samples=1"];
 
@@ -47,17 +48,20 @@ fn test_rows_that_were_trained_on_are_not_called_held_out() {
     assert!(card.contains("6 also in the training data") && !card.contains("held-out row"), "{card}");
 }
 
+/// A tiny model's answers hardly depend on the precision. The names in the vision tower's cache always do.
 #[test]
 fn a_run_with_int8_is_tested_without_it() {
     let lab = Lab::new();
-    let run = ["model.path=tests/fixtures/smolvlm", "vote.extract.whole=true", "data.tiles=false", "run.steps=1"];
-    let list_responses = |name: &str, int8: &str| {
-        let sets = [&run[..], &["train.lora.rank=4", "view.count=1", "eval.questions=48", int8]].concat();
-        lab.train_as(name, &sets).expect(0, "");
-        let history = quorum_store::ledger::Ledger::inspect(&lab.at(name).join("ledger.db")).unwrap();
-        let of_start_model =
-            history.evals.into_iter().filter(|row| row.purpose.starts_with("eval") && row.version == 0);
-        std::collections::BTreeSet::from_iter(of_start_model.map(|row| (row.row, row.purpose, row.outcome)))
+    let run = ["model.path=tests/fixtures/smolvlm", "data.tiles=false", "run.steps=1", "train.lora.rank=4"];
+    let list_cached_images = |name: &str, int8: &str| {
+        let cache = format!("cache.dir=@{name}.cache");
+        lab.train_as(name, &[&run[..], &["view.count=1", "eval.questions=6", &cache, int8]].concat()).expect(0, "");
+        let entries = std::fs::read_dir(lab.at(&format!("{name}.cache/vision"))).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        BTreeSet::from_iter(names.filter(|name| name.ends_with(".f32")))
     };
-    assert_eq!(list_responses("rough", "model.int8=true"), list_responses("exact", "model.int8=false"));
+    let rough = list_cached_images("rough", "model.int8=true");
+    let exact = list_cached_images("exact", "model.int8=false");
+    assert_eq!(rough.intersection(&exact).count(), 6, "the test images");
+    assert_eq!(rough.difference(&exact).count(), 10, "the training images");
 }
