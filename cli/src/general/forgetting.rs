@@ -166,7 +166,7 @@ impl CheckRequest {
     }
 
     fn subruns(&self) -> Subruns {
-        Subruns::new(&self.options, self.workers)
+        Subruns::new(&self.options.with_eager_servers(), self.workers)
     }
 
     /// What the run taught in its first `steps` steps.

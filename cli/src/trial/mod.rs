@@ -100,7 +100,8 @@ impl OpenRun {
         run_child: fn(&mut Command) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<Decision>> {
         let Some(inputs) = &self.inputs else { return Ok(choose(&self.situation, &TrialFindings::default())) };
-        let asker = Asker { subruns: Subruns::new(&self.options, None), work: work.to_owned(), run_child };
+        let subruns = Subruns::new(&self.options.with_eager_servers(), None);
+        let asker = Asker { subruns, work: work.to_owned(), run_child };
         let findings = Trial::new(&self.situation, inputs, &asker).run(!self.options.has_fixed_servers())?;
         // The run can take the GPUs only once the trial's servers have left them.
         self.options.choose_cards(Urgency::AfterRun)?;

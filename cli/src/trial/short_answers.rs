@@ -42,8 +42,8 @@ pub(crate) fn adapt(
         return Ok(config);
     }
     let scratch = ScratchDir::new("trial");
-    let asker =
-        Asker { subruns: Subruns::new(options, None), work: scratch.0.clone(), run_child: run_forwarding_signals };
+    let subruns = Subruns::new(&options.with_eager_servers(), None);
+    let asker = Asker { subruns, work: scratch.0.clone(), run_child: run_forwarding_signals };
     let mut brief = config.clone();
     brief.rollout.max_new_tokens = config.eval_tokens().min(TOKENS);
     notify("trial: whether the model boxes its answers");

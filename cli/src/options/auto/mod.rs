@@ -121,6 +121,18 @@ impl RunOptions {
         }
     }
 
+    /// The options for children that ask only a few questions. vLLM would take longer to compile the model and to
+    /// record its CUDA graphs than to answer without them. The user's own command stays as it is.
+    pub(crate) fn with_eager_servers(&self) -> Self {
+        let mut options = self.clone();
+        if self.auto.as_ref().is_some_and(|auto| auto.typed.engine_launch.is_none())
+            && let Some(launch) = &mut options.engine_launch
+        {
+            launch.push_str(" --enforce-eager");
+        }
+        options
+    }
+
     /// Whether the servers are started anew for each model, so that any VLM can use them.
     pub(crate) fn serves_any_model(&self) -> bool {
         let launches_model = self.engine_launch.as_ref().is_some_and(|launch| launch.contains(gpus::MODEL_PLACEHOLDER));

@@ -44,6 +44,19 @@ fn a_server_gets_the_context_of_the_longest_prompt_and_response() {
 }
 
 #[test]
+fn only_a_trial_starts_quorums_own_server_without_compiling() {
+    const TRAIN: &str = "train questions.jsonl --model qwen --out run";
+    let is_eager = |line: &str| {
+        let machine = Machine::new("4090");
+        machine.refuse(line);
+        machine.list_started()[0].contains("--enforce-eager")
+    };
+    assert!(is_eager(TRAIN));
+    assert!(!is_eager(ANSWER));
+    assert!(!is_eager(&format!("{TRAIN} --device auto --engine-launch=vllm")));
+}
+
+#[test]
 fn a_voter_gets_a_server_of_its_own() {
     let machine = Machine::new("4090");
     let log = machine.refuse("label questions.jsonl --voter smolvlm --choices a,b --to labels.csv --device auto");
