@@ -100,6 +100,10 @@ class Rank:
     def step(self, rate: float, steps: int) -> dict[str, object]:
         norm, clipped = self._state.step(rate, steps)
         on_gpu = self._group.device.type == "cuda"
+        if on_gpu:
+            # The learner's log gets this, for comparison with `quorum plan`.
+            peak = torch.cuda.max_memory_allocated() / 2**30
+            print(f"tensors have taken at most {peak:.2f} GiB of the GPU", flush=True)
         return {"norm": norm, "clipped": clipped, "gpu_bytes": torch.cuda.memory_reserved() if on_gpu else None}
 
     def is_finite(self) -> bool:
