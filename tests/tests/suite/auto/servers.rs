@@ -46,14 +46,15 @@ fn a_server_gets_the_context_of_the_longest_prompt_and_response() {
 #[test]
 fn only_a_trial_starts_quorums_own_server_without_compiling() {
     const TRAIN: &str = "train questions.jsonl --model qwen --out run";
-    let is_eager = |line: &str| {
+    let is_eager = |line: &str, launch: &[&str]| {
         let machine = Machine::new("4090");
-        machine.refuse(line);
-        machine.list_started()[0].contains("--enforce-eager")
+        let output = machine.quorum(line).args(launch).output().unwrap();
+        let started = machine.list_started();
+        started.first().unwrap_or_else(|| panic!("{line}: {output:?}")).contains("--enforce-eager")
     };
-    assert!(is_eager(TRAIN));
-    assert!(!is_eager(ANSWER));
-    assert!(!is_eager(&format!("{TRAIN} --device auto --engine-launch=vllm")));
+    assert!(is_eager(TRAIN, &[]));
+    assert!(!is_eager(ANSWER, &[]));
+    assert!(!is_eager(TRAIN, &["--device=auto", "--engine-launch=vllm serve {model} --port {port}"]));
 }
 
 #[test]
