@@ -74,7 +74,7 @@
     if (Q.votes && agreement !== null) list.push(tile(Q.percent(agreement), whose + 'vote agreement'));
     if (!Q.samples && last('loss') !== null) list.push(tile(Q.number(last('loss')), 'loss'));
     const measuredAt = versions.at(-1) ? 'at step ' + versions.at(-1) : 'at the start';
-    if (newest?.reward?.decides) list.push(tile(Q.number(newest.reward.greedy), 'held-out reward ' + measuredAt));
+    if (newest?.reward && run.evaluations[0]?.reward?.decides) list.push(tile(Q.number(newest.reward.greedy), 'held-out reward ' + measuredAt));
     else if (newest) list.push(tile(Q.percent(newest.greedy), 'held-out accuracy ' + measuredAt));
     if (isPaused()) list.push(tile('Paused', 'waiting for a lost member'));
     else if (!Q.samples && step) list.push(tile(Q.number((60 * last('samples')) / step), 'rows per minute'));

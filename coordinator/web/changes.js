@@ -7,6 +7,8 @@
   const PAGE = 24;
   const ORIGINS = { test: 'the test', comparison: 'quorum compare', drift: 'training rows' };
   const CHIPS = { fixed: 'chip right', broken: 'chip wrong', changed: 'chip' };
+  // Where reward functions judge the answers, nothing says that one is right.
+  const REWARD_EFFECTS = { fixed: 'higher reward', broken: 'lower reward' };
 
   // What can be listed: each choice has a `name`, the `route` of its changes, and the `run` that has its images.
   const choices = { own: [], others: [] };
@@ -49,8 +51,9 @@
     return image;
   }
 
-  function makeCard(change, choice) {
-    const chip = CHIPS[change.effect] ? h('span', { class: CHIPS[change.effect] }, change.effect) : null;
+  function makeCard(change, choice, isByReward) {
+    const effect = (isByReward && REWARD_EFFECTS[change.effect]) || change.effect;
+    const chip = CHIPS[change.effect] ? h('span', { class: CHIPS[change.effect] }, effect) : null;
     const name = 'row ' + change.row + (change.field ? ' · ' + change.field : '') + ' ';
     const [before, after] = choice.titles;
     const answers = [...makeAnswer(before, change.before), ...(choice.isStart ? [] : makeAnswer(after, change.after))];
@@ -72,9 +75,11 @@
     return h('button', { type: 'button', 'aria-pressed': String(pattern === index), title: text, onclick: toggle }, text);
   }
 
-  function describeCounts({ origin, compared, changed, fixed, broken, is_graded: isGraded }, choice) {
+  function describeCounts({ origin, compared, changed, fixed, broken, is_graded: isGraded, is_by_reward: isByReward }, choice) {
     if (choice.isStart) return 'The start model’s ' + compared + ' answers.';
-    const effects = isGraded ? ': ' + fixed + ' fixed, ' + broken + ' broken.' : '. Without labels, nothing says which are better.';
+    let effects = '. Without labels, nothing says which are better.';
+    if (isByReward) effects = ': ' + fixed + ' have a higher reward, and ' + broken + ' a lower.';
+    else if (isGraded) effects = ': ' + fixed + ' fixed, ' + broken + ' broken.';
     const kind = origin === 'drift' ? 'clear answers to training rows' : 'held-out answers';
     return changed + ' of ' + compared + ' ' + kind + ' changed' + effects;
   }
@@ -89,7 +94,11 @@
       $('change-counts').textContent = describeCounts(page, choice);
       form.elements.show.disabled = Boolean(choice.isStart);
       $('commonest').replaceChildren(...page.commonest.map(makePatternButton));
-      $('change-list').replaceChildren(...page.rows.map((change) => makeCard(change, choice)));
+      $('change-list').replaceChildren(...page.rows.map((change) => makeCard(change, choice, page.is_by_reward)));
+      for (const option of form.elements.show.options) {
+        const rewardEffect = REWARD_EFFECTS[option.value];
+        if (rewardEffect) option.textContent = page.is_by_reward ? 'rows with a ' + rewardEffect : option.value + ' rows';
+      }
       Q.showPager($('change-pager'), { offset, size: PAGE, matching: page.matching }, showPage);
       performance.mark('changes');
     } catch (error) {

@@ -31,6 +31,7 @@ pub mod weights;
 pub use adapter::{merged, save_adapter};
 pub use checkpoint::{Checkpoint, SaveOptions};
 pub use config::{ModelConfig, RopeScaling, TextConfig, VisionConfig};
+pub use durable::remove_own_drafts;
 pub use error::ModelError;
 pub use families::{Activation, Arithmetic, Family, Tower, TowerMlp};
 pub use feature_cache::FeatureCache;

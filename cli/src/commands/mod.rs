@@ -353,7 +353,7 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
             grade::run(pairs.as_deref(), responses.as_deref(), &load_vote_rule(&cli.run)?).map(done)
         }
         Some(Command::Vote { groups }) => vote::run(&groups, &load_vote_rule(&cli.run)?).map(done),
-        Some(Command::Export(options)) => export::run(&options).map(done),
+        Some(Command::Export(options)) => export::run(&cli.run, &options).map(done),
         Some(Command::Extend(options)) => extend::run(cli.run, &options),
         Some(Command::Rewind { run_dir, older }) => rewind::run(&run_dir, older).map(done),
         Some(Command::Import { file, to, dtype }) => import::run(&file, &to, dtype).map(done),

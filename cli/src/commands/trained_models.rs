@@ -5,21 +5,23 @@ use super::{Cli, Command};
 use crate::models::inherited::inherit_settings;
 use crate::models::trained::TrainedModel;
 use crate::options::RunOptions;
-use crate::runs::layout;
 use crate::runs::runtime::run_interruptibly;
+use crate::runs::trained_rows;
 use crate::show::card::lineage::Lineage;
 use anyhow::{Context, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::config::{exported, list_given_keys};
+use quorum_preflight::prepare::decisions::read_key;
 use quorum_preflight::prepare::with_resolved_paths;
 use quorum_store::rundir::{RunDir, START_MODEL};
 use quorum_store::upgrade::LOADER;
+use quorum_votes::overlap::EARLIER_TRAINING;
 use quorum_votes::reward_code::RewardCode;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The inherited settings, beside the model.
+/// Lists the inherited settings for the user, and marks the start model as Quorum's own.
 const SETTINGS: &str = "inherited.toml";
 
 /// Removes the start model of a new run on drop, unless the run has begun.
@@ -34,8 +36,10 @@ impl Drop for UnusedStartModel {
 }
 
 fn remove_start_model(dir: &Path) {
+    quorum_model::remove_own_drafts(&dir.join(START_MODEL));
     let _ = fs::remove_dir_all(dir.join(START_MODEL));
     let _ = fs::remove_file(dir.join(SETTINGS));
+    let _ = fs::remove_file(dir.join(EARLIER_TRAINING));
     RewardCode::remove(dir);
 }
 
@@ -57,7 +61,9 @@ pub(super) fn resolve(cli: &mut Cli) -> anyhow::Result<Option<UnusedStartModel>>
         Some(Command::Eval(_) | Command::Answer(_) | Command::Ask(_) | Command::Data(_)) if is_whole_run => {}
         Some(Command::Plan(_) | Command::Probe(_)) => {
             let model = locate_in_cache(trained.clone(), &cli.run)?;
-            write_settings(&trained, &model, &cli.run)?;
+            if let TrainedModel::Run { dir, .. } = &trained {
+                cli.run.set.extend(inherit_settings(dir, &cli.run)?);
+            }
             adopt(&trained, model, &mut cli.run);
         }
         _ => cli.run.model = Some(locate_in_cache(trained, &cli.run)?),
@@ -99,48 +105,44 @@ fn prepare_run(trained: TrainedModel, options: &mut RunOptions) -> anyhow::Resul
     ensure!(!model.exists() || is_left_over, "{} is in the way; choose another directory with --out", model.display());
     remove_start_model(&dir);
     let unused = UnusedStartModel(dir.clone());
-    // It marks the start model as Quorum's own.
     fs::write(dir.join(SETTINGS), "").with_context(|| format!("cannot write to {}", dir.display()))?;
     let source = trained.clone();
     let target = model.clone();
     run_interruptibly(move || source.write(&target, &config.cache))?;
-    if write_settings(&trained, &model, options)? {
-        notify("this run has the prompt and the settings of that run, unless you give others");
-        if let TrainedModel::Run { dir: earlier, .. } = &trained
-            && !list_given_keys(None, &options.request().set).contains("rollout.reward_functions")
-        {
-            // The user may have edited the functions' files since.
-            RewardCode::inherit(earlier, &dir).context("cannot copy the reward functions")?;
-        }
+    if let TrainedModel::Run { dir: parent, .. } = &trained {
+        inherit(parent, &dir, options)?;
     }
     adopt(&trained, model, options);
     Ok(Some(unused))
 }
 
-/// Writes the settings that come with `model` beside it, and returns whether there are any.
-fn write_settings(trained: &TrainedModel, model: &Path, options: &RunOptions) -> anyhow::Result<bool> {
-    let settings = match trained {
-        TrainedModel::Run { dir, .. } => inherit_settings(dir, model, options)?.unwrap_or_default(),
-        TrainedModel::Adapter(_) => String::new(),
-    };
-    let file = model.with_file_name(SETTINGS);
-    quorum_core::durable::write(&file, settings.as_bytes()).with_context(|| file.display().to_string())?;
-    Ok(!settings.is_empty())
+/// Gives the new run in `dir` what it takes from its `parent`, beside the model.
+fn inherit(parent: &Path, dir: &Path, options: &mut RunOptions) -> anyhow::Result<()> {
+    let settings = inherit_settings(parent, options)?;
+    let has = |key: &str| settings.iter().any(|setting| read_key(setting) == key);
+    let mut parts = vec!["the prompt", "the image size"];
+    parts.extend(has("data.test").then_some("the test"));
+    parts.extend(has("rollout.reward").then_some("the rewards"));
+    if has("rollout.reward_functions") {
+        // The user may have edited the functions' files since.
+        RewardCode::inherit(parent, dir).context("cannot copy the reward functions")?;
+    }
+    if !settings.is_empty() {
+        notify(&format!("unless you give others, this run takes from that one: {}", parts.join(", ")));
+    }
+    trained_rows::hand_down(parent, dir)?;
+    let file = dir.join(SETTINGS);
+    quorum_core::durable::write(&file, settings.join("\n").as_bytes()).with_context(|| file.display().to_string())?;
+    options.set.extend(settings);
+    Ok(())
 }
 
-/// Gives `options` the whole `model`, and the settings beside it.
+/// Gives `options` the whole `model`.
 fn adopt(trained: &TrainedModel, model: PathBuf, options: &mut RunOptions) {
     let given = list_given_keys(options.config.as_deref(), &options.request().set);
     if trained.is_merged() && !given.contains("train.precision") {
         // bf16 would round away what the adapters have learned.
         options.set.push("train.precision=f32".to_owned());
-    }
-    let settings = model.with_file_name(SETTINGS);
-    if let TrainedModel::Run { dir, .. } = trained
-        && settings.metadata().is_ok_and(|file| file.len() > 0)
-    {
-        options.config.get_or_insert(settings);
-        layout::inherit_auto(dir, options);
     }
     options.model = Some(model);
 }

@@ -2,12 +2,14 @@
 
 use super::checkpoint::recorded_digest;
 use crate::show::card::licence::read_licence;
-use crate::show::card::lineage::{Lineage, LineageRun};
+use crate::show::card::lineage::{LABEL_FREE, Lineage, LineageRun};
 use crate::show::card::text::display_name;
 use crate::show::card::{Facts, RowText, list_method_tags};
+use quorum_core::config::GroundTruth;
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
-use quorum_preflight::prepare::row_texts::{ROW_PREFILL, ROW_SYSTEM, RowTextKeys};
+use quorum_core::reward::RewardSource;
+use quorum_preflight::prepare::row_texts::{OPEN_COLUMNS, ROW_OPTIONS, ROW_PREFILL, ROW_SYSTEM, RowTextKeys};
 use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
 use quorum_store::opening::open_for_viewing;
@@ -15,6 +17,8 @@ use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::list_saved_steps;
 use quorum_votes::teacher_answer::TeacherAnswer;
 use std::path::Path;
+
+const TEST_DUE: &str = "its test had no result yet when this model was taken from it";
 
 /// Collects the facts for the model card.
 pub(super) fn collect_facts(
@@ -39,14 +43,22 @@ pub(super) fn collect_facts(
     let outcome = findings.conclude_step(row.steps);
     let untrained = || Lineage { base_model: display_name(&config.model.path), runs: Vec::new() };
     let mut lineage = Lineage::read(config.model.path.as_ref()).unwrap_or_else(untrained);
+    // A run that has not recorded this cannot rule it out.
+    let has_open_columns = config.rollout.reward == RewardSource::Function
+        && config.rollout.ground_truth != GroundTruth::Label
+        && meta(OPEN_COLUMNS) != "false";
     if row.steps > 0 {
+        let mut tags = list_method_tags(config);
+        tags.retain(|&tag| tag != LABEL_FREE || !has_open_columns);
+        // The run may still be testing this model, and what is written here stays.
+        let brief = if findings.awaits_test(row.steps) { TEST_DUE.to_owned() } else { outcome.in_brief() };
         lineage.runs.push(LineageRun {
             run_id: meta("run_id"),
             name: display_name(&run.canonicalize()?.to_string_lossy()),
             data: display_name(&config.data.train),
             steps: row.steps,
-            tags: list_method_tags(config).into_iter().map(str::to_owned).collect(),
-            outcome: format!("{}: {}", outcome.heading(), outcome.in_brief()),
+            tags: tags.into_iter().map(str::to_owned).collect(),
+            outcome: format!("{}: {brief}", outcome.heading()),
             start_model_files: meta("model_files"),
         });
     }
@@ -78,6 +90,8 @@ pub(super) fn collect_facts(
         drift: recovery.assess_drift_after(points.len(), config, &list_saved_steps(run, &recovery.checkpoints)),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
+        has_open_columns,
+        has_options: history.meta.contains_key(ROW_OPTIONS),
         row_system: read_row_text(history, ROW_SYSTEM),
         row_prefill: read_row_text(history, ROW_PREFILL),
         quorum_version,

@@ -3,7 +3,6 @@
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::config::RunConfig;
-use quorum_core::drift::Drift;
 use quorum_core::shell;
 use quorum_model::{Checkpoint, Partition, StoredWeights};
 use quorum_preflight::prepare::{decisions, hash_model};
@@ -111,7 +110,7 @@ pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow
 pub(crate) fn refuse_ruined_run(run: &Path, history: &History, findings: &Findings) -> anyhow::Result<()> {
     let newest = history.checkpoints().first().map(|row| row.steps);
     let Some(good) = findings.find_good_step().filter(|&good| Some(good) != newest) else { return Ok(()) };
-    let harm = if findings.drift.as_ref().is_some_and(Drift::has_begun) { "the drift" } else { "the sentinel's alarm" };
+    let harm = findings.find_harm().map_or("the harm", |harm| harm.sign);
     ensure!(
         good > 0,
         "run {} has no checkpoint from before {harm}; keep the start model, or insist with --step last",

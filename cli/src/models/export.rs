@@ -130,11 +130,13 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
         let measure = |format| measure_retained(&checkpoint, &merged_weights, format);
         let is_bf16 = |weight: &f32| weight.to_bits().trailing_zeros() >= 16;
         let mut dtype = options.dtype.map_or(SaveDtype::Bf16, SaveDtype::from);
-        if is_start_model {
-            if options.dtype.is_none() && !merged_weights.iter().all(is_bf16) {
-                dtype = SaveDtype::F32;
-            }
-        } else if dtype == SaveDtype::Bf16 {
+        // Only this run's update can be measured, and rounding may lose that of an earlier run.
+        let has_earlier_update = facts.lineage.runs.len() > 1;
+        let keeps_start_weights = audience != Audience::OwnEngine && (is_start_model || has_earlier_update);
+        let has_fine_start = keeps_start_weights && !checkpoint.load_weights()?.iter().all(is_bf16);
+        if options.dtype.is_none() && has_fine_start {
+            dtype = SaveDtype::F32;
+        } else if dtype == SaveDtype::Bf16 && !is_start_model {
             let retained = measure(Half::Bf16)?;
             if options.dtype.is_none() && retained < ENOUGH_RETAINED {
                 dtype = SaveDtype::F32;
@@ -148,7 +150,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
             warn_of_rounding_on_server(measure(Half::Bf16)?);
         }
         if audience == Audience::Converter {
-            fits_f16 = measure(Half::F16)? >= ENOUGH_RETAINED;
+            fits_f16 = !(has_earlier_update && has_fine_start) && measure(Half::F16)? >= ENOUGH_RETAINED;
             checkpoint.layout = rename_tensors(&checkpoint).into();
         }
         // The commands that ask a run have its settings already, and the user may have changed them.
@@ -167,19 +169,25 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     Ok(ExportedModel { facts, config, from: dir, fits_f16 })
 }
 
-/// Fails if the model of `step` is the start model, or was measured as worse.
+/// Fails if the model of `step` is the start model, was measured as worse, or has missed the run's test.
 fn refuse_useless_model(run: &Path, findings: &Findings, step: u64) -> anyhow::Result<()> {
     let outcome = findings.conclude_step(step);
     let run = shell::path(run);
     ensure!(
         outcome.level != Level::Worse,
-        "the model of run {run} was measured as worse: {}; keep the start model (--step 0), or insist with --step {step}",
+        "the model of run {run} was measured as worse: {}; keep the start model, or insist with --step {step}",
         outcome.in_brief()
     );
     let cause = if outcome.nothing_learned { format!(" ({})", outcome.line) } else { String::new() };
     ensure!(
         findings.is_worth_using(step),
         "run {run} has not changed its start model{cause}; to export it all the same, give --step {step}"
+    );
+    ensure!(
+        !findings.awaits_test(step),
+        "the model of step {step} has not had the test of run {run}; test it with `{}`; to export it untested, \
+         give --step {step}",
+        findings.name_test_command().replace("RUN_DIR", &run)
     );
     Ok(())
 }

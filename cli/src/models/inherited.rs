@@ -1,125 +1,92 @@
-//! The settings that a run takes over from the run that it goes on from.
+//! What a run takes over from the run that it goes on from. The model brings the prompt and the way of reading answers.
+//! This adds the image size, the test and the reward functions. All else is chosen as for any new run.
 
 use crate::options::RunOptions;
-use crate::runs::stored::{is_run, read_run};
-use anyhow::bail;
-use quorum_core::config::{self, RunConfig, exported};
-use quorum_core::reward::{RewardFunction, RewardSource};
-use quorum_preflight::prepare::file_of;
+use crate::runs::stored::read_run;
+use quorum_cluster::logging::notify;
+use quorum_core::config::{self, RunConfig};
+use quorum_core::reward::RewardSource;
+use quorum_preflight::prepare::make_paths_absolute;
+use std::collections::BTreeSet;
 use std::path::Path;
 
-/// These belong to one run, or to the machine that it ran on. A key that ends in a dot stands for its section.
-const OWN_KEYS: [&str; 10] = [
-    "run.dir",
-    "run.mirror",
-    "run.name",
-    "run.extended_from",
-    "model.path",
-    "teacher.run",
-    "teacher.known_labels",
-    "learner.ranks",
-    "learner.threads",
-    "cluster.",
+/// Settings that belong together. If the user gives any of them, the run takes none.
+const IMAGE_SIZE: [&str; 4] = ["data.tiles", "data.max_tiles", "data.min_pixels", "data.max_pixels"];
+const REWARDS: [&str; 3] = ["rollout.reward", "rollout.reward_functions", "rollout.reward_command"];
+/// These go with the rewards, or with the test, unless the user gives them.
+const REWARD_DETAILS: [&str; 4] =
+    ["rollout.reward_kwargs", "rollout.reward_seconds", "rollout.ground_truth", "eval.rewards"];
+const TEST: [&str; 2] = ["data.test", "eval.questions"];
+/// A model may come from anyone, so it cannot bring a command.
+const READING: [&str; 1] = ["vote.extract_command"];
+/// These say how to read the data's files. They stay behind with the old training data, but the test needs them too.
+const FILE_FORMAT: [&str; 9] = [
+    "data.preset",
+    "data.question_column",
+    "data.image_column",
+    "data.answer_column",
+    "data.answer_form",
+    "data.image_root",
+    "data.locale",
+    "data.pages",
+    "data.split_pages",
 ];
-/// These serve the vote, and not another reward.
-const VOTE_KEYS: [&str; 2] = ["teacher.", "view.rotate_options"];
 
-/// The settings of the run in `dir` as TOML, for a run that begins with its `model`. `None` if `options` name a method
-/// of their own; the model still brings its prompt.
-pub(crate) fn inherit_settings(dir: &Path, model: &Path, options: &RunOptions) -> anyhow::Result<Option<String>> {
-    let (history, mut config) = read_run(dir)?;
+/// The inherited settings of the run in `dir`, as written after `--set`. There are none if `options` name a method of
+/// their own.
+pub(crate) fn inherit_settings(dir: &Path, options: &RunOptions) -> anyhow::Result<Vec<String>> {
     let overrides = options.request().set;
     let given = config::list_given_keys(None, &overrides);
-    let wanted = config::examine(None, &overrides).config;
-    let adds_voters = given.contains("teacher.voters") && !config.teacher.has_voters();
-    if options.config.is_some() || given.contains("recipe") || given.contains("preset") || adds_voters {
-        return Ok(None);
+    if options.config.is_some() || given.contains("recipe") || given.contains("preset") {
+        return Ok(Vec::new());
     }
+    let (_, parent) = read_run(dir)?;
+    let settings = ParentSettings::new(&parent, &given)?;
+    let is_open = |keys: &[&str]| !keys.iter().any(|&key| given.contains(key));
 
-    let mut dropped = Vec::from(OWN_KEYS);
-    if exported::has_settings(&model.to_string_lossy()) {
-        // The model brings these, and they give way to another task.
-        dropped.extend(exported::KEYS);
+    let mut inherited = settings.list_changed(&READING);
+    if is_open(&IMAGE_SIZE) {
+        inherited.extend(settings.list_changed(&IMAGE_SIZE[1..]));
+        // It also tells the trial that the size is settled.
+        inherited.push(format!("data.tiles={}", parent.data.tiles));
     }
-    if given.contains("data.train") {
-        dropped.push("data.train_labels");
+    let has_program = matches!(parent.rollout.reward, RewardSource::Function | RewardSource::Command);
+    if has_program && is_open(&REWARDS) && is_open(&["teacher.voters", "objective.kind"]) {
+        inherited.extend(settings.list_changed(&REWARDS));
+        inherited.extend(settings.list_changed(&REWARD_DETAILS));
     }
-    let leaves_vote = given.contains("rollout.reward") && wanted.rollout.reward != RewardSource::Majority;
-    if leaves_vote && config.rollout.reward == RewardSource::Majority {
-        dropped.extend(VOTE_KEYS);
-    } else if given.contains("teacher.voters") {
-        dropped.push("teacher.weights");
-    } else if given.contains("data.train") && !is_same_file(&wanted.data.train, &config.data.train) {
-        refuse_stored_answers(dir, &config)?;
-    }
-    if given.contains("rollout.reward") && RewardFunction::find_majority_weight(&config).is_some() {
-        // That reward has implied it.
-        dropped.push("rollout.ground_truth");
-    }
-    if given.contains("rollout.reward") && !given.contains("rollout.reward_functions") {
-        dropped.extend(["rollout.reward_functions", "rollout.reward_kwargs"]);
-    }
-    let rows = history.meta.get("train_rows").and_then(|rows| rows.parse().ok()).unwrap_or(0);
-    if let Some(epochs) = count_whole_epochs(&config, rows) {
-        config.run.epochs = epochs as f64;
-        dropped.push("run.steps");
-    }
-
-    let mut table = config::to_table(&config)?;
-    for key in dropped {
-        remove_key(&mut table, key);
-    }
-    Ok(Some(toml::to_string(&table)?))
-}
-
-fn is_same_file(one: &str, other: &str) -> bool {
-    Path::new(one).canonicalize().ok() == Path::new(other).canonicalize().ok()
-}
-
-/// A file or a run that has voted holds answers to the old rows, and may know them only by their numbers.
-fn refuse_stored_answers(dir: &Path, config: &RunConfig) -> anyhow::Result<()> {
-    let mut paths = config.teacher.voters.iter().map(|voter| Path::new(file_of(voter)));
-    if let Some(path) = paths.find(|path| path.is_file() || is_run(path)) {
-        bail!(
-            "{} learned from {}, whose answers belong to that run's data; name the voters for the new data with --voter",
-            dir.display(),
-            path.display()
-        );
-    }
-    Ok(())
-}
-
-/// The number of epochs that gives the run's steps on its `rows`, if there is one.
-fn count_whole_epochs(config: &RunConfig, rows: u64) -> Option<u64> {
-    let prompts = u64::from(config.rollout.prompts_per_step).max(1);
-    let epochs = config.run.steps.saturating_mul(prompts).checked_div(rows)?;
-    (epochs > 0 && (epochs * rows).div_ceil(prompts) == config.run.steps).then_some(epochs)
-}
-
-fn remove_key(table: &mut toml::Table, key: &str) {
-    match key.trim_end_matches('.').split_once('.') {
-        Some((section, rest)) => {
-            if let Some(inner) = table.get_mut(section).and_then(toml::Value::as_table_mut) {
-                remove_key(inner, rest);
-            }
+    if parent.eval.enabled && !parent.data.test.is_empty() && is_open(&["data.test"]) {
+        let mut own = config::examine(None, &overrides).config;
+        make_paths_absolute(&mut own);
+        let own = config::to_table(&own)?;
+        match FILE_FORMAT.into_iter().find(|key| config::at(&own, key) != config::at(&settings.table, key)) {
+            None => inherited.extend(settings.list_changed(&TEST)),
+            Some(key) => notify(&format!(
+                "note: the test of {} was read with another {key}, so this run has none; give one with --test",
+                dir.display()
+            )),
         }
-        None => drop(table.remove(key.trim_end_matches('.'))),
     }
+    Ok(inherited)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+struct ParentSettings<'a> {
+    table: toml::Table,
+    defaults: toml::Table,
+    given: &'a BTreeSet<String>,
+}
 
-    #[test]
-    fn a_length_is_inherited_in_epochs_if_it_is_a_whole_number_of_them() {
-        let mut config = RunConfig::default();
-        config.rollout.prompts_per_step = 8;
-        for (steps, rows, epochs) in
-            [(38, 297, Some(1)), (75, 297, Some(2)), (10, 297, None), (50, 297, None), (3, 0, None)]
-        {
-            config.run.steps = steps;
-            assert_eq!(count_whole_epochs(&config, rows), epochs, "{steps} steps");
-        }
+impl<'a> ParentSettings<'a> {
+    fn new(parent: &RunConfig, given: &'a BTreeSet<String>) -> anyhow::Result<Self> {
+        Ok(Self { table: config::to_table(parent)?, defaults: config::to_table(&RunConfig::default())?, given })
+    }
+
+    /// Those of the `keys` that the user has left open, and that the parent has not left at their defaults.
+    fn list_changed(&self, keys: &[&str]) -> Vec<String> {
+        let to_setting = |key: &&str| {
+            let value = config::at(&self.table, key).filter(|&value| config::at(&self.defaults, key) != Some(value))?;
+            Some(format!("{key}={}", serde_json::json!(value)))
+        };
+        keys.iter().filter(|&&key| !self.given.contains(key)).filter_map(to_setting).collect()
     }
 }

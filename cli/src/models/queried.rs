@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) struct QueriedModel {
     request: RunRequest,
-    run_dir: Option<PathBuf>,
+    pub run_dir: Option<PathBuf>,
     /// The step of the run's checkpoint; `None` for the last good one.
     step: Option<u64>,
     audience: Audience,

@@ -6,7 +6,7 @@ use super::export_options::ExportOptions;
 use crate::runs::digest::digest_json;
 use crate::runs::stored::{is_run, read_run};
 use crate::show::card::lineage::{Lineage, LineageRun};
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::config::{CacheSection, exported};
 use quorum_core::shell;
@@ -43,8 +43,11 @@ impl TrainedModel {
             return Some(Self::Run { dir: path.to_owned(), step: None });
         }
         let step = path.file_name().and_then(|name| name.to_str()?.strip_prefix("step-")?.parse().ok());
-        if let Some(dir) = path.parent().and_then(Path::parent).filter(|dir| step.is_some() && is_run(dir)) {
-            return Some(Self::Run { dir: dir.to_owned(), step });
+        // A path that is given from inside the run does not name its folder.
+        let named = path.parent().and_then(Path::parent).filter(|dir| dir.file_name().is_some()).map(Path::to_owned);
+        let dir = named.or_else(|| path.join("../..").canonicalize().ok());
+        if let Some(dir) = dir.filter(|dir| step.is_some() && is_run(dir)) {
+            return Some(Self::Run { dir, step });
         }
         let has_our_card = || fs::read_to_string(path.join(CARD)).is_ok_and(|card| card.contains("\n- quorum\n"));
         let is_ours = || path.join(exported::FILE).is_file() || has_our_card();
@@ -174,13 +177,23 @@ fn open_base(dir: &Path, adapter: &SavedAdapter, cache: &CacheSection) -> anyhow
         return Ok(model);
     }
 
-    let remedy = format!("name its folder as base_model_name_or_path in {}/adapter_config.json", dir.display());
+    let remedy = format!(
+        "name the folder of its base model as base_model_name_or_path in {}/adapter_config.json",
+        dir.display()
+    );
     let path = quorum_hub::voter(&adapter.base, Part::Whole).map_err(|error| anyhow!("{error}; {remedy}"))?;
     if !path.is_dir() {
         bail!("the adapter {} belongs to the model {}, which is not here; {remedy}", dir.display(), adapter.base);
     }
     let model = Checkpoint::open(&path)?;
     if !is_expected(&path, &model) {
+        // An export has no absolute path, so only the user can have written one.
+        ensure!(
+            Path::new(&adapter.base).is_absolute(),
+            "the adapter {} was trained on other files than those of {}; {remedy}, as an absolute path",
+            dir.display(),
+            adapter.base
+        );
         notify(&format!("warning: the files of {} are not those that the adapter was trained on", adapter.base));
     }
     Ok(model)

@@ -13,4 +13,5 @@ pub(crate) mod spill;
 pub(crate) mod stored;
 pub(crate) mod subrun;
 pub(crate) mod token;
+pub(crate) mod trained_rows;
 pub(crate) mod work_dir;

@@ -128,6 +128,9 @@ fn write_introduction(out: &mut String, base: &str, config: &RunConfig, facts: &
         outcome.in_brief(),
         describe_method(config, facts.pool_steps)
     );
+    if facts.has_open_columns {
+        *out += "The reward functions could read further columns of the data, which **may have held labels**.\n\n";
+    }
     if facts.lineage.runs.iter().rev().skip(1).any(LineageRun::may_have_used_labels) {
         let _ =
             writeln!(out, "That describes the last run. **An earlier one may have used labels**, as listed below.\n");
@@ -283,6 +286,7 @@ mod tests {
             where_valid: None,
             reward: None,
             in_form: 0.0,
+            obstacle: None,
         }
     }
 

@@ -12,12 +12,18 @@ const ANSWER_WIDTH: usize = 18;
 
 /// Empty if no answer has changed. `when` completes the words "answers changed".
 pub(crate) fn format_changes(summary: &ChangeSummary, when: &str) -> String {
-    let ChangeCounts { compared, changed, fixed, broken, is_graded } = summary.counts;
+    let ChangeCounts { compared, changed, fixed, broken, is_graded, is_by_reward } = summary.counts;
     if changed == 0 {
         return String::new();
     }
     let answers = if summary.set.origin == Origin::Drift { "clear training answers" } else { "held-out answers" };
-    let effects = if is_graded { format!(": {fixed} fixed, {broken} broken") } else { String::new() };
+    let effects = if is_by_reward {
+        format!(": {fixed} have a higher reward, and {broken} a lower")
+    } else if is_graded {
+        format!(": {fixed} fixed, {broken} broken")
+    } else {
+        String::new()
+    };
     let counts = format!("{changed} of {compared} {answers} changed {when}{effects}");
 
     let mut out = hanging("", &counts, 4, WIDTH);
@@ -25,7 +31,7 @@ pub(crate) fn format_changes(summary: &ChangeSummary, when: &str) -> String {
         let commonest = Vec::from_iter(summary.commonest.iter().map(describe_common_change));
         out += &hanging("  commonest: ", &commonest.join(", "), 4, WIDTH);
     }
-    out.extend(summary.rows.iter().map(format_row));
+    out.extend(summary.rows.iter().map(|change| format_row(change, is_by_reward)));
     out
 }
 
@@ -34,8 +40,10 @@ fn describe_common_change(change: &CommonChange) -> String {
     format!("{field}{} to {} ({})", quote(change.before.as_deref()), quote(change.after.as_deref()), change.rows)
 }
 
-fn format_row(change: &ShownChange) -> String {
+fn format_row(change: &ShownChange, is_by_reward: bool) -> String {
     let effect = match change.effect {
+        Effect::Fixed if is_by_reward => "higher reward",
+        Effect::Broken if is_by_reward => "lower reward",
         Effect::Fixed => "fixed",
         Effect::Broken => "broken",
         Effect::Changed | Effect::Same => "changed",

@@ -144,7 +144,7 @@ pub fn report(
     Ok(Report {
         best: BestStep::find(&recovery.evaluations, questions, saved_steps).filter(|_| has_choice),
         outcome: findings.conclude(),
-        export_step: findings.find_good_step().map(|step| if findings.is_worth_using(step) { step } else { 0 }),
+        export_step: findings.find_export_step(),
         forgetting: findings.find_forgetting(findings.choose_main_step()),
         warnings: of_fields.map(|reason| reason.text.clone()).collect(),
         verdict: describe_health(health.with_drift(drift.as_ref())),

@@ -161,7 +161,7 @@ fn write_paths(out: &mut String, report: &Report) {
             }
             let _ = writeln!(out, "export         quorum export {quoted_dir} --to DIR");
         }
-        let start_score = report.eval.before.as_ref().map_or(f64::MIN, |start| BestStep::new(0, start).score());
+        let start_score = report.eval.before.as_ref().map_or(f64::MIN, |start| BestStep::new(0, start, start).score());
         if let Some(best) =
             report.best.filter(|best| best.score() >= start_score && Some(best.step) != report.export_step)
         {

@@ -13,10 +13,14 @@ use crate::options::auto::Urgency;
 use crate::runs::subrun::Subruns;
 use ask::Asker;
 use quorum_cluster::gpus;
+use quorum_cluster::logging::notify;
 use quorum_core::config::{self, RunConfig};
-use quorum_preflight::plan::choose::{Place, Scope, Situation, TrialFindings, choose, count_parameters};
-use quorum_preflight::plan::time::runs_on_cpus;
-use quorum_preflight::prepare::decisions::{Decision, Topic, list_settings};
+use quorum_preflight::plan::Model;
+use quorum_preflight::plan::choose::{
+    Place, Scope, Situation, TrialFindings, choose, choose_instruction, count_parameters,
+};
+use quorum_preflight::plan::time::{Job, runs_on_cpus};
+use quorum_preflight::prepare::decisions::{Decision, Topic, find_refusal, list_settings};
 use quorum_preflight::prepare::{RunRequest, configuration, open_new_inputs};
 use quorum_votes::inputs::RunInputs;
 use rounds::Trial;
@@ -105,6 +109,22 @@ impl OpenRun {
         let findings = Trial::new(&self.situation, inputs, &asker).run(!self.options.has_fixed_servers())?;
         // The run can take the GPUs only once the trial's servers have left them.
         self.options.choose_cards(Urgency::AfterRun)?;
-        Ok(choose(&self.situation, &findings))
+        let decisions = choose(&self.situation, &findings);
+        if let Some(duration) = self.estimate_duration(inputs, &findings, &decisions) {
+            notify(&format!("trial: done; with its choices, the run takes {duration}"));
+        }
+        Ok(decisions)
+    }
+
+    /// `None` if the run declines, or computes elsewhere than in Quorum's own engine on this machine's CPUs.
+    fn estimate_duration(&self, inputs: &RunInputs, findings: &TrialFindings, chosen: &[Decision]) -> Option<String> {
+        if self.situation.place != (Place::Cpu { has_own_engine: true }) || find_refusal(chosen).is_some() {
+            return None;
+        }
+        let mut config = config::apply_settings(&inputs.config, &list_settings(chosen)).ok()?;
+        // The responses will be about as long as the trial's, and seldom reach their limit.
+        config.rollout.max_new_tokens = choose_instruction(&self.situation, findings)?.tokens.ceil().max(1.0) as u32;
+        config.eval.max_new_tokens = 0;
+        Job::new(&Model::open_described(&config)?, inputs)?.describe_duration(&config)
     }
 }

@@ -37,6 +37,17 @@ pub(crate) fn is_pending(run_dir: &Path) -> bool {
     run_dir.join(WORK).join(REQUEST).is_file() && !RunDir::begun(run_dir).unwrap_or(true)
 }
 
+/// For a command that needs a run that has begun.
+pub(crate) fn refuse(run_dir: &Path) -> anyhow::Result<()> {
+    let run = quorum_core::shell::path(run_dir);
+    anyhow::ensure!(
+        !is_pending(run_dir),
+        "run {run} has not finished the trial that chooses its settings; if it was interrupted, go on with `quorum \
+         resume {run}`"
+    );
+    Ok(())
+}
+
 /// Turns the options that resume a pending run into those that started it, and returns to their working directory.
 /// Other options stay as they are.
 pub(crate) fn restore(mut options: RunOptions) -> anyhow::Result<RunOptions> {

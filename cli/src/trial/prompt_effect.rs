@@ -1,4 +1,4 @@
-//! Measures what the chosen prompt gains without any training: the start model answers the test's bare questions.
+//! Measures what the prompt's instruction gains without training: the start model answers the test's bare questions.
 
 use crate::options::RunOptions;
 use crate::runs::scratch::make_eval_config;
@@ -8,7 +8,7 @@ use anyhow::Context;
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::answer::ExtractRule;
-use quorum_preflight::prepare::decisions::{self, Decision, read_key};
+use quorum_store::findings::Findings;
 use quorum_store::ledger::{Ledger, recover};
 use quorum_store::rundir::{LEDGER, prompt_effect};
 use quorum_votes::evaluate::{Evaluation, PromptEffect};
@@ -18,30 +18,23 @@ use std::path::Path;
 /// The work directory inside the run directory.
 const WORK: &str = "prompt.work";
 /// A bare question may get a longer response than the run's limit allows for.
-const SENTENCE_TOKENS: u32 = 64;
+const SENTENCE_TOKENS: u32 = 256;
 
-/// Whether Quorum chose the run's prompt, and has not measured it yet.
-pub(crate) fn is_due(run_dir: &Path, decisions: &[Decision]) -> bool {
-    let has_chosen = decisions::list_settings(decisions).iter().any(|setting| read_key(setting) == "data.suffix");
-    has_chosen && prompt_effect::find(run_dir).is_none()
+/// Whether the run's prompt has an instruction that has not been measured yet.
+pub(crate) fn is_due(run_dir: &Path, findings: &Findings) -> bool {
+    findings.can_compare_with_bare() && prompt_effect::find(run_dir).is_none_or(|effect| effect.bare_scores.is_empty())
 }
 
 pub(crate) fn measure(run_dir: &Path, run: &RunConfig, options: &RunOptions) -> anyhow::Result<()> {
     let prompted = read_start_evaluation(run_dir)?;
     let work = std::path::absolute(run_dir.join(WORK))?;
-    let bare = if run.data.suffix.is_empty() {
-        prompted.clone()
-    } else {
-        notify("the start model answers the bare questions, to show what the prompt alone gains");
-        let dir = work.join("run");
-        let config = make_bare_config(run, &dir);
-        run_visibly(&mut Subruns::new(options, None).sample(&config, SampleOnly::Evaluation)?)?;
-        read_start_evaluation(&dir)?
-    };
+    notify("the start model answers the bare questions, to show what the prompt alone gains");
+    let dir = work.join("run");
+    let config = make_bare_config(run, &dir);
+    run_visibly(&mut Subruns::new(options, None).sample(&config, SampleOnly::Evaluation)?)?;
+    let bare = read_start_evaluation(&dir)?;
     prompt_effect::save(run_dir, PromptEffect::measure(&bare, &prompted).context("no row was answered")?)?;
-    if work.exists() {
-        remove_work(&work);
-    }
+    remove_work(&work);
     Ok(())
 }
 

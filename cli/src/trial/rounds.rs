@@ -79,6 +79,7 @@ impl<'a> Trial<'a> {
     }
 
     fn try_prompts(&mut self, mut config: RunConfig) -> anyhow::Result<()> {
+        config.rollout.max_new_tokens = self.situation.find_highest_limit().unwrap_or(config.rollout.max_new_tokens);
         self.limit_rambling(&mut config);
         let rows = count(self.records.len() as u64, "row");
         if self.situation.has_own_prompt() {
@@ -147,8 +148,8 @@ impl<'a> Trial<'a> {
         self.asker.ask(config, &self.records[..rows], SampleOnly::Vote)
     }
 
-    /// Goes up until the next size changes no answers, so the trial never pays for much more than the run will use.
-    /// Returns the samples of the size at which it stops.
+    /// Goes up until the next size does not clearly change the answers, so the trial never pays for much more than the
+    /// run will use. Returns the samples of the size at which it stops.
     fn try_sizes(&mut self, sizes: &[ImageSize]) -> anyhow::Result<Option<Vec<RowReplies>>> {
         let config = self.settle(&[Topic::Prompt])?;
         let mut smaller = None;
@@ -156,8 +157,8 @@ impl<'a> Trial<'a> {
             notify(&format!("trial: images with {}", size.name));
             let replies = self.sample(&config::apply_settings(&config, &size.to_settings())?)?;
             let larger = TriedSize { size, replies };
-            if let Some(smaller) = &smaller {
-                let comparison = compare_sizes(smaller, &larger, &self.rows, config.vote.notation);
+            let compare = |smaller| compare_sizes(smaller, &larger, &self.rows, config.vote.notation);
+            if let Some(comparison) = smaller.as_ref().and_then(compare) {
                 self.findings.sizes.push(comparison);
                 if comparison.keeps_answers() {
                     break;

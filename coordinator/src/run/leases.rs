@@ -247,7 +247,7 @@ impl Actor {
         if version == 0 && config.run.steps > 0 && learns_from_votes && vote_accuracy < 0.5 {
             self.observed.note(format!(
                 "warning: the start model's vote is right on only {:.0} % of the test rows, so most votes that this \
-                 run learns from are probably wrong; a stronger model, --voter or labels would teach more",
+                 run learns from are probably wrong; a stronger model, --voter, or labels with --reward ground_truth would teach more",
                 100.0 * vote_accuracy
             ));
         }

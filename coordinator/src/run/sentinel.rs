@@ -71,8 +71,11 @@ impl Actor {
     /// Whether the run stops if the sentinel trips now, unless its test shows a gain.
     pub(super) fn may_stop(&self) -> bool {
         let config = &self.inputs.config;
+        let sentinel = &self.guard.sentinel;
         match self.on_trip() {
-            OnTrip::Auto => config.learns_from_itself() || self.guard.sentinel.has_learned_nothing(config),
+            OnTrip::Auto => {
+                config.learns_from_itself() || sentinel.has_lost_reward() || sentinel.has_learned_nothing(config)
+            }
             OnTrip::Stop => true,
             OnTrip::Note | OnTrip::Rollback => false,
         }
@@ -228,12 +231,13 @@ impl Actor {
     /// Step counts of the checkpoints retained for the sentinel: good ones, the next candidate, and rollback targets
     /// that a replay may need.
     pub(super) fn guarded(&self) -> Vec<u64> {
+        let config = &self.inputs.config;
         let sentinel = &self.guard.sentinel;
         let mut steps: Vec<u64> = sentinel.rollbacks().all().iter().map(|r| r.to).chain(self.guard.named).collect();
         steps.extend(self.assess_drift().map(|drift| drift.good_step));
-        match self.inputs.config.sentinel.on_trip {
+        match config.sentinel.on_trip {
             OnTrip::Note => {}
-            OnTrip::Auto if !self.inputs.config.learns_from_itself() => {}
+            OnTrip::Auto if !config.learns_from_itself() && !config.objective.kind.uses_rewards() => {}
             OnTrip::Auto | OnTrip::Stop => {
                 let sound = sentinel.sound();
                 steps.extend(self.good_checkpoint());

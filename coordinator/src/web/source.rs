@@ -289,6 +289,18 @@ impl Source {
         self.read(|source| Ok(source.load_findings(true)?.conclude())).await
     }
 
+    /// The outcome of the model that commands take from the run, which need not be its newest.
+    pub(super) async fn find_usable_outcome(self: &Arc<Self>, status: &Value) -> Result<Outcome, ApiError> {
+        if is_running(status) {
+            return self.find_outcome(status).await;
+        }
+        let conclude = |findings: Arc<Findings>| match findings.find_good_step() {
+            Some(step) if step > 0 && !findings.awaits_test(step) => findings.conclude_step(step),
+            _ => findings.conclude(),
+        };
+        self.read(move |source| Ok(conclude(source.load_findings(true)?))).await
+    }
+
     fn open_answers(&self) -> AnswerReader<'_> {
         AnswerReader { dir: Path::new(&self.run_dir), ledger: &self.ledger, inputs: &self.inputs }
     }

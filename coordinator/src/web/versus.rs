@@ -81,7 +81,7 @@ struct PairedRuns<'a> {
 impl Side {
     async fn open(source: &Arc<Source>) -> Result<Self, ApiError> {
         let status = source.status().await;
-        let outcome = source.find_outcome(&status).await?;
+        let outcome = source.find_usable_outcome(&status).await?;
         let mut sets = source.list_answer_sets(&status, &outcome).await?;
         sets.retain(|set| set.origin != Origin::Drift && set.step > 0);
         // Only the step that stands for the run is compared.
@@ -186,12 +186,9 @@ fn renumber(from: &LoadedAnswers, to: &LoadedAnswers, is_reworded: bool, has_sam
 /// The run's settings, in which a reward function is named by its code and not by its folder.
 fn make_comparable(source: &Source) -> RunConfig {
     let mut config = source.inputs.config.clone();
-    for spec in &mut config.rollout.reward_functions {
-        if let Ok(function) = spec.parse::<RewardFunction>()
-            && let Some(digest) = RewardCode::identify(source.run_dir.as_ref(), function.file.as_ref())
-        {
-            *spec = format!("{} ({digest})", shorten_path(spec));
-        }
+    let Some(digest) = RewardCode::identify(source.run_dir.as_ref()) else { return config };
+    for spec in config.rollout.reward_functions.iter_mut().filter(|spec| spec.parse::<RewardFunction>().is_ok()) {
+        *spec = format!("{} ({digest})", shorten_path(spec));
     }
     config
 }

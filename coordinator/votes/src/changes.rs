@@ -1,6 +1,7 @@
 //! Pairs two models' answers to the same rows, and finds those that changed. Pure.
 
 use crate::comparison::differ;
+use crate::evaluate::measure::{Reading, does_accuracy_decide};
 use crate::evaluate::{Gain, Graded, RewardGain, Texts, average};
 use quorum_core::answer::Grader;
 use quorum_core::vote::VoteRecord;
@@ -19,7 +20,7 @@ pub struct RowAnswer {
     pub answer: Option<String>,
     /// If the row has a label: 0 or 1, or the F1 of a list.
     pub score: Option<f64>,
-    /// The reward functions' score, if that decides which answer is better.
+    /// The reward functions' score, if that may decide which answer is better.
     #[serde(skip)]
     pub reward: Option<f64>,
     #[serde(skip)]
@@ -44,8 +45,6 @@ impl RowAnswer {
         let mut whole = read(None, &graded);
         if graded.rewards.as_ref().is_some_and(|rewards| rewards.decides) {
             whole.reward = graded.average_reward();
-            // The functions may read answers that Quorum cannot.
-            whole.answer = whole.answer.or_else(|| Some(graded.texts.as_ref()?.response.clone()));
         }
         vec![Self { texts: graded.texts, ..whole }]
     }
@@ -62,6 +61,15 @@ impl RowAnswer {
             return vec![read(None, vote)];
         }
         vote.fields.iter().map(|(name, vote)| read(Some(name), vote)).collect()
+    }
+
+    /// Leaves the judgement to the functions, which may read answers that Quorum cannot, or else to the label.
+    fn choose_measure(&mut self, is_by_reward: bool) {
+        if !is_by_reward {
+            self.reward = None;
+        } else if self.answer.is_none() {
+            self.answer = self.texts.as_ref().map(|texts| texts.response.clone());
+        }
     }
 
     /// The answer without the case and the final stop, which short answers have at random.
@@ -125,6 +133,9 @@ pub struct ChangeCounts {
     pub broken: usize,
     /// Whether labels or reward functions tell which answer is better.
     pub is_graded: bool,
+    /// Whether the functions do. A fixed answer is then only one with a higher reward, and a broken one has a lower.
+    #[serde(default)]
+    pub is_by_reward: bool,
 }
 
 /// The answers that two models both gave.
@@ -139,8 +150,15 @@ impl Changes {
     pub fn new(grader: &Grader, before: Vec<RowAnswer>, after: Vec<RowAnswer>) -> Self {
         let place = |answer: &RowAnswer| (answer.row, answer.field.clone());
         let mut earlier = HashMap::<_, _>::from_iter(before.into_iter().map(|answer| (place(&answer), answer)));
-        let pair = |after: RowAnswer| Some(AnswerPair::new(grader, earlier.remove(&place(&after))?, after));
-        let mut pairs = Vec::from_iter(after.into_iter().filter_map(pair));
+        let join = |after: RowAnswer| Some([earlier.remove(&place(&after))?, after]);
+        let mut joined = Vec::from_iter(after.into_iter().filter_map(join));
+        let is_by_reward = do_rewards_decide(&joined);
+        for answer in joined.iter_mut().flatten() {
+            answer.choose_measure(is_by_reward);
+        }
+
+        let mut pairs =
+            Vec::from_iter(joined.into_iter().map(|[before, after]| AnswerPair::new(grader, before, after)));
         pairs.sort_by_key(|pair| (pair.effect, pair.after.row));
         let commonest = mark_commonest(&mut pairs);
         Self { pairs, commonest }
@@ -154,6 +172,7 @@ impl Changes {
             fixed: count(Effect::Fixed),
             broken: count(Effect::Broken),
             is_graded: self.pairs.iter().any(|pair| pair.before.score.and(pair.after.score).is_some()),
+            is_by_reward: self.pairs.iter().any(|pair| pair.after.reward.is_some()),
         }
     }
 
@@ -170,6 +189,18 @@ impl Changes {
         let differences = Vec::from_iter(rewards.iter().map(|[before, after]| after - before));
         (!rewards.is_empty()).then(|| RewardGain::measure(&rewards.concat(), &differences, true))
     }
+}
+
+fn do_rewards_decide(joined: &[[RowAnswer; 2]]) -> bool {
+    if !joined.iter().any(|[before, after]| before.reward.and(after.reward).is_some()) {
+        return false;
+    }
+    let differences = Vec::from_iter(joined.iter().filter_map(|[before, after]| Some(after.score? - before.score?)));
+    let to_reading = |[before, _]: &[RowAnswer; 2]| Reading {
+        has_answer: before.answer.is_some(),
+        score: before.score.unwrap_or(0.0),
+    };
+    !Gain::from_differences(&differences).is_some_and(|gain| does_accuracy_decide(joined.iter().map(to_reading), gain))
 }
 
 /// The accuracy of these answers; `None` without labels.
@@ -246,7 +277,10 @@ mod tests {
             (0, Effect::Same, None),
         ];
         assert_eq!(listed, expected);
-        assert_eq!(changes.count(), ChangeCounts { compared: 5, changed: 4, fixed: 1, broken: 2, is_graded: true });
+        assert_eq!(
+            changes.count(),
+            ChangeCounts { compared: 5, changed: 4, fixed: 1, broken: 2, is_graded: true, is_by_reward: false }
+        );
         let echo = CommonChange { field: None, before: Some("Yes.".into()), after: Some("CT.".into()), rows: 2 };
         assert_eq!(changes.commonest, [echo]);
         assert_eq!(changes.measure_gain().unwrap().change, -0.2);
@@ -255,7 +289,10 @@ mod tests {
     #[test]
     fn without_labels_an_answer_only_changes() {
         let changes = compare(None);
-        assert_eq!(changes.count(), ChangeCounts { compared: 5, changed: 4, fixed: 0, broken: 0, is_graded: false });
+        assert_eq!(
+            changes.count(),
+            ChangeCounts { compared: 5, changed: 4, fixed: 0, broken: 0, is_graded: false, is_by_reward: false }
+        );
         assert_eq!(changes.measure_gain(), None);
     }
 }

@@ -177,6 +177,9 @@ pub fn reward_or_grade(
         TaskKind::EvalGreedy | TaskKind::EvalSampled | TaskKind::EvalCool => {
             let label = record.answer.as_deref().unwrap_or_default();
             let mut graded = Graded::by(&grader, &group, answers, label);
+            if task.purpose == TaskKind::EvalGreedy {
+                graded.options = inputs.choices(record).count_options();
+            }
             inputs.break_tie(task.purpose, record, &group, &mut graded);
             Ok(Checked::Eval(keep_response(inputs, task, &group, graded)))
         }

@@ -45,6 +45,7 @@ pub mod interval;
 pub mod known;
 pub mod lists;
 mod objects;
+mod open_columns;
 pub mod outcome;
 pub mod overlap;
 pub mod pool;

@@ -17,6 +17,9 @@ pub const ONLY_FORMAT: &str = "as the two never both write it, this does not sho
 /// The advice if training did harm.
 pub const KEEP_START_MODEL: &str = "keep the start model; docs/troubleshooting.md lists the usual causes";
 
+const KEEP_BARE_QUESTION: &str =
+    "keep the start model, and ask it the bare question; to train on that question, add --set data.suffix=";
+
 /// Whether so much more JSON is valid that the start model's objects do not show how well it reads.
 pub fn is_gain_in_format(valid_change: f64, both_write_any: bool) -> bool {
     valid_change >= 0.1 || (valid_change > 0.0 && !both_write_any)
@@ -82,7 +85,7 @@ pub struct Outcome {
     /// What changed on other questions than the task's. Empty if that was not checked.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub other_questions: String,
-    /// What the prompt gained without any training. Empty unless Quorum chose the prompt and the run has a test.
+    /// What the prompt gained without any training. Empty unless the prompt has an instruction and the run a test.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub prompt: String,
     /// Whether no step had anything to train on. `finding` is then the cause.
@@ -116,12 +119,20 @@ impl Default for Outcome {
 impl Outcome {
     /// The outcome after `steps` steps, given the gains on these `rows`.
     pub fn from_gains(steps: u64, gains: Gains, rows: TestRows) -> Self {
-        let greedy = gains.greedy;
         let steps = count(steps, "step");
-        let questions = rows.to_string();
-        if let Some(reward) = gains.reward.filter(|reward| reward.decides) {
-            return Self::from_reward(reward, greedy, &format!("in {steps}, on {questions}"), rows);
+        let mut outcome = match gains.reward.filter(|reward| reward.decides) {
+            Some(reward) => Self::from_reward(reward, gains.greedy, &format!("in {steps}, on {rows}"), rows),
+            None => Self::from_accuracy(&steps, gains, rows),
+        };
+        if let Some(obstacle) = gains.obstacle.filter(|_| outcome.level == Level::CannotTell) {
+            outcome.next = obstacle.advise();
         }
+        outcome
+    }
+
+    fn from_accuracy(steps: &str, gains: Gains, rows: TestRows) -> Self {
+        let greedy = gains.greedy;
+        let questions = rows.to_string();
         let Shortfall { questions: more, change } = Shortfall::estimate(greedy, rows.count);
 
         let mut outcome = Self::measured(greedy, &questions, &format!("{more:.0} more labelled rows"));
@@ -130,9 +141,11 @@ impl Outcome {
             outcome.line +=
                 &format!("; about {more:.0} more labels would show a change of {:.1} points", 100.0 * change);
         }
-        if let Some(format) = describe_format(&gains).or_else(|| describe_gain_in_form(&gains)) {
-            outcome.line += &format!("; {format}");
-            outcome.evidence += &format!("; {format}");
+        let format = describe_format(&gains).or_else(|| describe_gain_in_form(&gains));
+        let reward = gains.reward.filter(|reward| reward.gain.change != 0.0);
+        for remark in format.into_iter().chain(reward.map(|reward| format!("the reward changed by {reward}"))) {
+            outcome.line += &format!("; {remark}");
+            outcome.evidence += &format!("; {remark}");
         }
         if let Some(valid) = gains.valid
             && is_gain_in_format(valid.change, gains.where_valid.is_some())
@@ -192,6 +205,21 @@ impl Outcome {
         };
         let evidence = format!("on {questions}, the 95 % interval is {low:+.1} to {high:+.1} points");
         Self { level, gain: Some(gain), line: String::new(), finding, evidence, next, ..Self::default() }
+    }
+
+    /// Leads with a clear loss beside the start model that is asked the bare question, whatever training gained.
+    /// `gain` is the change from that model.
+    #[must_use]
+    pub fn held_against_bare(self, gain: Gain, rows: TestRows) -> Self {
+        if self.level == Level::Worse || Level::from_gain(gain) != Level::Worse {
+            return self;
+        }
+        let mut outcome = Self::measured(gain, &rows.to_string(), "");
+        outcome.finding += " with the bare question";
+        outcome.line =
+            format!("greedy accuracy is {gain} points from the start model's with the bare question, on {rows}");
+        outcome.next = KEEP_BARE_QUESTION.into();
+        outcome
     }
 
     /// Leads with the reason why the run learned nothing, if there is one. A measured change takes precedence, since
@@ -362,7 +390,9 @@ mod tests {
         let evaluation = |&right: &u32| {
             let mut evaluation = Evaluation::default();
             for (index, kind) in (0..100).flat_map(|index| TaskKind::EVALUATION.map(|kind| (index, kind))) {
-                evaluation.add(index, index.into(), kind, Graded { correct: vec![index < right], ..Graded::failed(1) });
+                let answers = vec![Some(u32::from(index < right).to_string())];
+                let graded = Graded { correct: vec![index < right], answers, ..Graded::failed(1) };
+                evaluation.add(index, index.into(), kind, graded);
             }
             evaluation
         };

@@ -1,7 +1,7 @@
 //! A run's own copies of its reward functions' source files, so that an edit does not change a run that has begun.
 //! `reward_code.py` makes and imports them. A function that has failed is given up, since its fix must take effect.
 
-use quorum_core::RunConfig;
+use quorum_core::{RunConfig, durable};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -24,26 +24,45 @@ impl RewardCode {
     /// A file cannot be copied.
     pub fn inherit(earlier_dir: &Path, run_dir: &Path) -> std::io::Result<()> {
         let earlier = Self(earlier_dir.join(FOLDER));
-        let mut pending = Vec::from_iter((earlier.0.is_dir() && !earlier.has_failed()).then(PathBuf::new));
-        while let Some(folder) = pending.pop() {
-            let target = run_dir.join(FOLDER).join(&folder);
-            fs::create_dir_all(&target)?;
-            for entry in fs::read_dir(earlier.0.join(&folder))? {
-                let entry = entry?;
-                if entry.file_type()?.is_dir() {
-                    pending.push(folder.join(entry.file_name()));
-                } else {
-                    quorum_core::durable::write(&target.join(entry.file_name()), &fs::read(entry.path())?)?;
-                }
-            }
+        if earlier.has_failed() {
+            return Ok(());
+        }
+        for file in earlier.list_copies() {
+            let target = run_dir.join(FOLDER).join(&file);
+            fs::create_dir_all(durable::parent(&target))?;
+            durable::write(&target, &fs::read(earlier.0.join(&file))?)?;
         }
         Ok(())
     }
 
-    /// The beginning of the digest of the copy that the run in `run_dir` has of a file.
-    pub fn identify(run_dir: &Path, original: &Path) -> Option<String> {
-        let source = fs::read(run_dir.join(FOLDER).join(original.strip_prefix("/").ok()?)).ok()?;
-        Some(format!("{:.8}", blake3::hash(&source).to_hex()))
+    /// The beginning of a digest of all source files that the run in `run_dir` keeps, whatever their folders were.
+    pub fn identify(run_dir: &Path) -> Option<String> {
+        let code = Self(run_dir.join(FOLDER));
+        let mut digests = Vec::new();
+        for file in code.list_copies() {
+            let mut hasher = blake3::Hasher::new();
+            hasher.update(file.file_name()?.as_encoded_bytes()).update(&fs::read(code.0.join(&file)).ok()?);
+            digests.push(*hasher.finalize().as_bytes());
+        }
+        digests.sort_unstable();
+        (!digests.is_empty()).then(|| format!("{:.8}", blake3::hash(digests.as_flattened()).to_hex()))
+    }
+
+    /// The paths of the copies within the folder.
+    fn list_copies(&self) -> Vec<PathBuf> {
+        let mut copies = Vec::new();
+        let mut pending = vec![PathBuf::new()];
+        while let Some(folder) = pending.pop() {
+            for entry in fs::read_dir(self.0.join(&folder)).into_iter().flatten().flatten() {
+                let path = folder.join(entry.file_name());
+                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    pending.push(path);
+                } else if path.extension() == Some("py".as_ref()) {
+                    copies.push(path);
+                }
+            }
+        }
+        copies
     }
 
     /// Removes the copies from a directory whose run has not begun.
@@ -63,20 +82,9 @@ impl RewardCode {
 
     /// The originals that differ from their copies.
     pub fn list_changed(&self) -> Vec<PathBuf> {
-        let mut changed = Vec::new();
-        let mut pending = vec![(self.0.clone(), PathBuf::from("/"))];
-        while let Some((copy, original)) = pending.pop() {
-            for entry in fs::read_dir(&copy).into_iter().flatten().flatten() {
-                let original = original.join(entry.file_name());
-                let is_source = original.extension() == Some("py".as_ref());
-                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    pending.push((entry.path(), original));
-                } else if is_source && fs::read(entry.path()).ok() != fs::read(&original).ok() {
-                    changed.push(original);
-                }
-            }
-        }
-        changed
+        let to_original = |copy: &PathBuf| Path::new("/").join(copy);
+        let has_changed = |copy: &&PathBuf| fs::read(self.0.join(copy)).ok() != fs::read(to_original(copy)).ok();
+        self.list_copies().iter().filter(has_changed).map(to_original).collect()
     }
 
     /// Discards the copies of functions that have failed, and returns the absolute path of the folder.

@@ -171,19 +171,32 @@ impl<'a> ScoredRows<'a> {
 
         // A function may read its ground truth from a column, and must not find another one there.
         if self.truth != GroundTruth::Label || self.has_separate_labels() {
-            let own_column = self.find_label_column(group.prompt).map(to_pointer);
-            let in_place = |place| LABEL_COLUMNS.split_whitespace().map(move |name| format!("{place}/{name}"));
-            for pointer in LABEL_PLACES.into_iter().flat_map(in_place).chain(own_column) {
-                if let Some(cell) = columns.pointer_mut(&pointer) {
-                    *cell = majority.map_or_else(|| truth.clone(), |winner| write_like(cell, &winner.example));
-                }
-            }
+            let replace =
+                |cell: &Value| majority.map_or_else(|| truth.clone(), |winner| write_like(cell, &winner.example));
+            self.replace_labels(group.prompt, &mut columns, replace);
         }
         request["columns"] = columns;
         request["ground_truth"] = truth;
         request["system"] = json!(self.find_record(group.prompt).and_then(|record| record.system.as_deref()));
         request["token_ids"] = json!(Vec::from_iter(group.completions.iter().map(|response| &response.tokens)));
         true
+    }
+
+    /// The row's columns, with null in those that are known to hold its label.
+    pub fn read_without_labels(&self, row: u64) -> Value {
+        let mut columns = self.read_columns(row);
+        self.replace_labels(row, &mut columns, |_| Value::Null);
+        columns
+    }
+
+    fn replace_labels(&self, row: u64, columns: &mut Value, replace: impl Fn(&Value) -> Value) {
+        let own_column = self.find_label_column(row).map(to_pointer);
+        let in_place = |place| LABEL_COLUMNS.split_whitespace().map(move |name| format!("{place}/{name}"));
+        for pointer in LABEL_PLACES.into_iter().flat_map(in_place).chain(own_column) {
+            if let Some(cell) = columns.pointer_mut(&pointer) {
+                *cell = replace(cell);
+            }
+        }
     }
 
     fn has_separate_labels(&self) -> bool {

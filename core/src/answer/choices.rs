@@ -91,6 +91,11 @@ impl Choices {
         self.spellings.is_empty()
     }
 
+    /// The number of lettered options, or 0 if these are none.
+    pub fn count_options(&self) -> u32 {
+        if self.lettered { self.spellings.len() as u32 } else { 0 }
+    }
+
     /// The texts of the options, if their names are the letters from A to at most Z.
     pub(super) fn list_options(&self) -> Option<Vec<String>> {
         let has_letters = self.lettered && self.spellings.len() <= LETTERS;

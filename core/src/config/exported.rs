@@ -60,7 +60,7 @@ pub(super) fn read(overlays: &[Overlay]) -> Result<Option<Overlay>, ConfigError>
 
     let path = Path::new(&model).join(FILE);
     let origin = path.display().to_string();
-    let parsed = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Table>(&bytes)?));
+    let parsed = crate::encoding::read_text(&path).and_then(|text| Ok(serde_json::from_str::<Table>(&text)?));
     let mut settings = parsed.map_err(|source| ConfigError::Read { path: origin.clone(), source })?;
     let mut overlay = Overlay::empty(&origin);
     for key in KEYS {

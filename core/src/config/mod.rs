@@ -104,8 +104,8 @@ impl RunConfig {
         self.rollout.reward == RewardSource::Function && self.eval.rewards
     }
 
-    /// Whether that score, and not accuracy, shows if the model got better. If the vote is the functions' ground truth,
-    /// Quorum reads the answers anyway, and a reward for the format must not hide a loss of accuracy.
+    /// Whether that score shows if the model got better, where accuracy cannot. If the vote is the functions' ground
+    /// truth, Quorum reads the answers anyway.
     pub fn is_judged_by_function(&self) -> bool {
         self.validates_by_function() && !self.gives_function(GroundTruth::Majority)
     }

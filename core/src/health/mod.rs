@@ -72,6 +72,9 @@
 //! - `length`
 //!   - Collapsing: responses are shorter than a third of the start, or 30 points more are cut off.
 //!   - Watch: shorter than half, or 10 points more are cut off.
+//! - `reward`
+//!   - Collapsing: the mean reward has lost half of its size at the start, and at least 0.1.
+//!   - Watch: a quarter.
 //! - `entropy`
 //!   - Watch: the policy's token entropy is below a tenth of the start.
 //! - `kl`
@@ -90,6 +93,7 @@ mod no_signal;
 mod point;
 #[cfg(test)]
 mod recorded;
+mod reward;
 pub mod rollback;
 mod sentinel;
 mod setup;
@@ -104,6 +108,7 @@ use fields::FieldShares;
 pub use no_signal::NoSignal;
 pub use point::{Point, Probe};
 use point::{groups, mean};
+pub use reward::RewardFall;
 pub use sentinel::{GRAVE, GRAVE_FOR_FIELDS, Sentinel};
 use serde::Serialize;
 pub use setup::ANOTHER_MODEL;
@@ -278,6 +283,7 @@ fn assess_steps(points: &[Point], fields: &[FieldShares], probes: &[Probe], conf
     let mut found = Reasons::default();
     fields::judge(head, tail, fields, &mut found);
     trend::judge(head, tail, probes, &mut found);
+    reward::judge(points, &mut found);
     trend::blind(head, tail, config.rollout.blind_share.into(), &mut found);
     setup::judge(points, recent(points, w), config, &mut found);
     let mut reasons = found.0;
@@ -285,14 +291,15 @@ fn assess_steps(points: &[Point], fields: &[FieldShares], probes: &[Probe], conf
         // Distillation uses no vote, so unanswered, truncated or identical responses still train.
         // Its KL is to a teacher that sees another augmentation.
         let votes = ["missing", "dropped", "scattered", "unanimous", "nothing_learned", "falling_apart", "one_answer"];
-        reasons.retain(|r| !votes.contains(&r.rule) && !["cut_off", "kl", "variety"].contains(&r.rule));
+        reasons.retain(|r| !votes.contains(&r.rule) && !["cut_off", "kl", "reward", "variety"].contains(&r.rule));
     }
     let reward = config.rollout.reward.rule();
     if reward.judged.is_some() || reward.between_views {
         // These rewards compare free-form texts, so answers need not agree.
         reasons.retain(|r| !["scattered", "unanimous", "falling_apart", "one_answer", "variety"].contains(&r.rule));
     }
-    if config.is_judged_by_function() {
+    if config.is_judged_by_function() && probes.first().is_some_and(|start| start.greedy == 0.0) {
+        // Only the functions can read these answers.
         reasons.retain(|r| r.rule != "accuracy");
     }
     if config.rewards_by_program() && point::sum(recent(points, w), |point| point.used) > Some(0.0) {

@@ -6,11 +6,11 @@ use super::point::{Point, Probe, groups, mean};
 use super::rollback::Rollbacks;
 use super::setup::ANOTHER_MODEL;
 use super::trend::FAR;
-use super::{Level, NoSignal, Reason, SPREAD, assess_steps, ends, is_early, window};
+use super::{Level, NoSignal, Reason, RewardFall, SPREAD, assess_steps, ends, is_early, window};
 use crate::config::RunConfig;
 
 /// Rules that can report a run as collapsing or failing.
-pub const GRAVE: [&str; 18] = [
+pub const GRAVE: [&str; 19] = [
     "accuracy",
     "blind",
     "cut_off",
@@ -26,6 +26,7 @@ pub const GRAVE: [&str; 18] = [
     "noise",
     "nothing_learned",
     "one_answer",
+    "reward",
     "scattered",
     "set_aside",
     "unanimous",
@@ -37,12 +38,12 @@ pub const GRAVE_FOR_FIELDS: [&str; 2] = ["absent_field", "one_value"];
 /// Shares that are high in a healthy run. However a run collapses, one of them falls before its health level turns bad.
 const SIGNS: [fn(&Point) -> Option<f64>; 3] = [|p| p.agreement, |p| p.answered, |p| Some(1.0 - p.common_answer?)];
 /// Rules that, at any level, signal a decline that `SIGNS` may miss.
-const TURNS: [&str; 6] = ["absent_field", "accuracy", "blind", "kl", "length", "one_value"];
+const TURNS: [&str; 7] = ["absent_field", "accuracy", "blind", "kl", "length", "one_value", "reward"];
 /// A fall from the best value of up to this size is ignored.
 const SLIGHT: f64 = 0.05;
 
 /// Number of steps averaged when locating the start of a fall.
-const FEW: usize = 3;
+pub(super) const FEW: usize = 3;
 
 /// Tracks a run's health across steps.
 #[derive(Debug, Clone, Default)]
@@ -160,6 +161,11 @@ impl Sentinel {
         !config.objective.distils() && NoSignal::find(&self.points, config).is_some()
     }
 
+    /// Whether the reward has fallen since the start, by more than chance explains.
+    pub fn has_lost_reward(&self) -> bool {
+        RewardFall::find(&self.points).is_some()
+    }
+
     /// The rollbacks so far.
     pub fn rollbacks(&self) -> &Rollbacks {
         &self.rollbacks
@@ -179,7 +185,7 @@ impl Sentinel {
             (best - now > 2.0 * SLIGHT).then(|| (1..=points.len()).rev().find(good).unwrap_or(0) as u64)
         };
         let signs = SIGNS.iter().zip(self.best).filter_map(|(sign, best)| held(&|steps| mean(steps, sign), best?.0));
-        signs.min().unwrap_or(u64::MAX)
+        signs.chain(RewardFall::find(points).map(|fall| fall.sound_steps)).min().unwrap_or(u64::MAX)
     }
 }
 

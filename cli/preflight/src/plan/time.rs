@@ -12,9 +12,11 @@ use quorum_core::config::RunConfig;
 use quorum_core::fusion::voter::{Voter, endpoint};
 use quorum_data::Dataset;
 use quorum_hub::{self as hub, Part};
-use quorum_model::{Checkpoint, Processor};
+use quorum_model::{Arithmetic, Checkpoint, ModelConfig, Processor};
+use quorum_votes::inputs::RunInputs;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -55,7 +57,27 @@ pub struct Job<'a> {
     pub test_questions: u64,
 }
 
-impl Job<'_> {
+impl Model {
+    /// The run's model, if Quorum's own engine computes it.
+    pub fn open_described(config: &RunConfig) -> Option<Self> {
+        let json = std::fs::read(Path::new(&config.model.path).join("config.json")).ok()?;
+        let shapes = ModelConfig::from_json(&json).ok()?;
+        (shapes.family.arithmetic > Arithmetic::Library).then(|| Self::new(shapes, false))
+    }
+}
+
+impl<'a> Job<'a> {
+    pub fn new(model: &'a Model, inputs: &'a RunInputs) -> Option<Self> {
+        let train = inputs.train().input_rows();
+        Some(Self { model, processor: inputs.processor()?, train, test_questions: inputs.questions().into() })
+    }
+
+    /// The time of a run whose responses all reach their limit, in words.
+    pub fn describe_duration(&self, config: &RunConfig) -> Option<String> {
+        let [_, longest] = self.quick_time(config, 0.0)?;
+        Some(about([longest; 2]))
+    }
+
     /// `config` must be fitted to the data. `None` if the trial cannot run, or the run has fewer than
     /// `least_operations`.
     pub(super) fn time(&self, config: &RunConfig, prompts: &Prompts, least_operations: f64) -> Option<TimePlan> {

@@ -40,5 +40,5 @@ pub use notes::{BIASED, is_biased};
 pub use quorum_corrections::{field_table, known, labels_file, matching, stored_run};
 pub use quorum_corrections::{file_of, hash_model};
 pub use quorum_store::opening::PrepareError;
-pub use request::{RunRequest, configuration, with_resolved_paths};
+pub use request::{RunRequest, configuration, make_paths_absolute, with_resolved_paths};
 pub use start::{MODEL_AS_GIVEN, Prepared, open_new_inputs, prepare, prepare_as, prepare_checked};

@@ -4,8 +4,9 @@ use super::decisions::Topic;
 use super::fit::unevaluated;
 use super::request::RunRequest;
 use super::unusual;
+use quorum_cluster::foreign::printable;
 use quorum_core::config::{self, GroundTruth, RunConfig};
-use quorum_core::reward::RewardFunction;
+use quorum_core::reward::{RewardFunction, RewardSource};
 use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::sample_only::SampleOnly;
@@ -45,6 +46,7 @@ pub(super) fn collect_notes(
     }
     notes.extend(examined.notes);
     notes.extend(describe_reward_functions(config));
+    notes.extend(describe_use_of_labels(inputs).filter(|_| !preset_fits && inputs.sample_only.is_none()));
     notes.extend(input_notes);
     notes.extend(unevaluated(config));
     if preset_fits {
@@ -61,14 +63,40 @@ pub(super) fn collect_notes(
     notes
 }
 
-/// Says which functions give the rewards, and whether they see labels.
+/// Says so if the training rows' labels go unused, or may reach functions that are meant to do without them.
+fn describe_use_of_labels(inputs: &RunInputs) -> Option<String> {
+    const NAMED_COLUMNS: usize = 8;
+
+    let config = &inputs.config;
+    let open = inputs.list_open_columns();
+    if !open.is_empty() {
+        let mut names = Vec::from_iter(open.iter().take(NAMED_COLUMNS).map(|name| printable(name, 80)));
+        names.extend((open.len() > NAMED_COLUMNS).then(|| "…".to_owned()));
+        return Some(format!(
+            "warning: the reward functions can also read {}, which may give the label away; for a run without labels, \
+             remove what does from the data",
+            names.join(", ")
+        ));
+    }
+    if config.gives_function(GroundTruth::Majority) {
+        return Some("no label is used; to give the functions the labels, set rollout.ground_truth=label".into());
+    }
+    let has_labels = inputs.train().records().iter().any(|record| record.answer.is_some());
+    let is_by_vote = config.rollout.reward == RewardSource::Majority && config.learns_from_itself();
+    (has_labels && is_by_vote && config.data.schema.is_empty()).then(|| {
+        "the training rows have labels, which this run does not learn from; to use them, add --reward ground_truth"
+            .into()
+    })
+}
+
+/// Says which functions give the rewards, and what their ground truth is.
 pub(crate) fn describe_reward_functions(config: &RunConfig) -> Option<String> {
     let names = RewardFunction::list(config).into_iter().map(|function| function.name);
     let names = names.chain(RewardFunction::find_majority_weight(config).map(|_| "the majority vote".to_owned()));
     let names = names.reduce(|all, name| format!("{all}, {name}"))?;
     let truth = match config.rollout.ground_truth {
         GroundTruth::Label => "the ground truth is the row's label, where it has one",
-        GroundTruth::Majority => "the ground truth is the group's majority, so no label is used",
+        GroundTruth::Majority => "the ground truth is the group's majority",
         GroundTruth::None => "there is no ground truth, and columns of labels are None",
     };
     Some(format!("rewards come from {names}; {truth} (rollout.ground_truth)"))

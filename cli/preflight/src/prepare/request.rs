@@ -131,7 +131,7 @@ fn find_unused_dir(parent: &Path, mut time: SystemTime, seed: u64) -> PathBuf {
 }
 
 /// Lets the run be resumed from another working directory.
-fn make_paths_absolute(config: &mut RunConfig) {
+pub fn make_paths_absolute(config: &mut RunConfig) {
     sources::edit(&mut config.data.train, make_absolute);
     sources::edit(&mut config.data.train_labels, make_absolute);
     sources::edit(&mut config.data.test, make_absolute);

@@ -1,6 +1,7 @@
 //! Records whether the data's rows have their own system messages or prefills, for the export of the model.
 //! A text that differs between rows may be private, so only one that all rows share is recorded.
 
+use quorum_core::reward::RewardSource;
 use quorum_data::{Dataset, Record};
 use quorum_store::ledger::Write;
 use quorum_votes::inputs::RunInputs;
@@ -16,10 +17,20 @@ pub struct RowTextKeys {
 
 pub const ROW_SYSTEM: RowTextKeys = RowTextKeys { present: "row_system", shared: "shared_system" };
 pub const ROW_PREFILL: RowTextKeys = RowTextKeys { present: "row_prefill", shared: "shared_prefill" };
+/// Present if the rows' questions were followed by their lettered options.
+pub const ROW_OPTIONS: &str = "row_options";
+/// For a run with reward functions: whether they could read columns that may give the label away.
+pub const OPEN_COLUMNS: &str = "open_columns";
 
 pub(super) fn record(inputs: &RunInputs) -> Vec<Write> {
     let mut writes = record_text(inputs, ROW_SYSTEM, |record| record.system.as_deref());
     writes.extend(record_text(inputs, ROW_PREFILL, |record| record.prefill.as_deref()));
+    let has_options = inputs.train().records().iter().any(|record| !record.choices.is_empty());
+    writes.extend(has_options.then(|| Write::Meta { key: ROW_OPTIONS, value: true.to_string() }));
+    if inputs.config.rollout.reward == RewardSource::Function {
+        let has_open_columns = !inputs.list_open_columns().is_empty();
+        writes.push(Write::Meta { key: OPEN_COLUMNS, value: has_open_columns.to_string() });
+    }
     writes
 }
 

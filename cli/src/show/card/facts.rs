@@ -77,6 +77,10 @@ pub struct Facts {
     pub dtype: String,
     /// Share of the update that survives rounding, if the weights were rounded.
     pub update_kept: Option<f64>,
+    /// Whether the reward functions could read columns that may give the label away.
+    pub has_open_columns: bool,
+    /// Whether the questions came with lettered options.
+    pub has_options: bool,
     pub row_system: RowText,
     /// The beginning of an assistant's turn that the model continued.
     pub row_prefill: RowText,

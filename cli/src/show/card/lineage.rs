@@ -41,7 +41,8 @@ impl LineageRun {
 impl Lineage {
     /// `None` for a model that Quorum has not exported.
     pub fn read(model: &Path) -> Option<Self> {
-        let settings: Value = serde_json::from_slice(&std::fs::read(model.join(exported::FILE)).ok()?).ok()?;
+        let text = quorum_core::encoding::read_text(model.join(exported::FILE)).ok()?;
+        let settings: Value = serde_json::from_str(&text).ok()?;
         Self::deserialize(&settings[KEY]).ok()
     }
 

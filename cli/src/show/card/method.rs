@@ -77,7 +77,7 @@ fn describe_reward(config: &RunConfig) -> String {
     let truth = match config.rollout.ground_truth {
         _ if config.rollout.reward != RewardSource::Function => "",
         GroundTruth::Label => ", which were given the training data's **labels**, where it had any",
-        GroundTruth::Majority => ", whose ground truth was the group's own majority answer **in place of any label**",
+        GroundTruth::Majority => ", whose ground truth was the group's own majority answer",
         GroundTruth::None => ", which were given the rows' columns and no other ground truth",
     };
     let vote = RewardFunction::find_majority_weight(config).map_or("", |_| ", and by agreement with the majority");

@@ -36,6 +36,13 @@ fn write_row_notes(out: &mut String, config: &RunConfig, facts: &Facts) {
             "The chat template cannot fill in this template, so put each question together yourself:\n\n{template}\n"
         );
     }
+    if facts.has_options {
+        let example = fenced("text", "QUESTION\n(A) FIRST OPTION\n(B) SECOND OPTION");
+        *out += &format!(
+            "In training, a question listed its options with letters, and the chat template cannot add those. Unless \
+             your questions have them already, write them as Quorum does:\n\n{example}\n"
+        );
+    }
     match &facts.row_system {
         RowText::None => {}
         RowText::Shared(text) => *out += &format!("The system prompt is the data's:\n\n{}\n", fenced("text", text)),

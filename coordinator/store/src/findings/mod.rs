@@ -8,9 +8,10 @@ use crate::rundir::compared::Comparisons;
 use crate::rundir::forgetting::find_forgetting;
 use crate::rundir::{list_saved_steps, prompt_effect};
 use quorum_core::RunConfig;
+use quorum_core::config::DataSection;
 use quorum_core::drift::Drift;
-use quorum_core::health::{NoSignal, Point};
-use quorum_votes::evaluate::Gains;
+use quorum_core::health::{NoSignal, Point, RewardFall};
+use quorum_votes::evaluate::{Evaluation, Gain, Gains};
 use quorum_votes::forgetting::Forgetting;
 use quorum_votes::outcome::{KEEP_START_MODEL, Level, Outcome, TestRows};
 use std::collections::BTreeMap;
@@ -25,14 +26,28 @@ pub struct Findings {
     digests: BTreeMap<u64, String>,
     points: Vec<Point>,
     pub test_rows: TestRows,
+    is_start_tested: bool,
+    /// Whether reward functions judge the test, because it has no labels or Quorum cannot read the answers.
+    pub is_judged_by_reward: bool,
     /// Each tested step's gains over the start model.
     gains: BTreeMap<u64, Gains>,
+    /// Each tested step's greedy score on each row.
+    scores: BTreeMap<u64, BTreeMap<u64, f64>>,
     /// The newest checkpoint that the ledger lists, even if its files are lost.
     newest_checkpoint: Option<u64>,
     saved_steps: Vec<u64>,
     pub drift: Option<Drift>,
     /// If the sentinel stopped the run: the checkpoint that it named, or 0 for the start model.
     named_by_sentinel: Option<u64>,
+}
+
+/// A sign that training has harmed the model.
+#[derive(Debug, Clone, Copy)]
+pub struct Harm {
+    /// Completes the words "from before".
+    pub sign: &'static str,
+    /// The newest checkpoint from before it, or 0 for the start model.
+    pub good_step: u64,
 }
 
 impl Findings {
@@ -47,6 +62,7 @@ impl Findings {
             gains
                 .extend(start.and_then(|start| start.gain_if_complete(evaluation, questions)).map(|gain| (step, gain)));
         }
+        let scores = gains.keys().map(|step| (*step, recovery.evaluations[step].list_greedy_scores())).collect();
         let saved_steps = list_saved_steps(dir, &recovery.checkpoints);
         Self {
             dir: dir.to_owned(),
@@ -54,7 +70,10 @@ impl Findings {
             digests: recovery.recovered.digests.clone(),
             points: recovery.points.clone(),
             test_rows: TestRows { count: questions.into(), trained_on: trained_on.into() },
+            is_start_tested: start.is_some_and(|start| start.answered_questions() >= questions),
+            is_judged_by_reward: start.and_then(Evaluation::measure_rewards).is_some_and(|rewards| rewards.decides),
             gains,
+            scores,
             newest_checkpoint: recovery.checkpoints.first().map(|checkpoint| checkpoint.steps),
             drift: recovery.assess_drift(config, &saved_steps),
             saved_steps,
@@ -62,26 +81,65 @@ impl Findings {
         }
     }
 
-    /// The newest checkpoint from before any drift or alarm, or 0 if only the start model is. A later checkpoint whose
-    /// test shows a gain overrules those signs. `None` if the run has no checkpoint yet.
+    /// The newest checkpoint from before any sign of harm, or 0 if only the start model is. A later checkpoint that was
+    /// measured as improved overrules those signs. `None` if the run has no checkpoint yet.
     pub fn find_good_step(&self) -> Option<u64> {
         let newest = self.newest_checkpoint?;
-        let before_harm = self.named_by_sentinel.or_else(|| self.find_step_before_drift(newest)).unwrap_or(newest);
-        let has_gained = |step: &u64| self.gains.get(step).is_some_and(Gains::shows_gain);
+        let before_harm = self.find_harm().map_or(newest, |harm| harm.good_step);
+        let has_gained = |&step: &u64| step > before_harm && self.assess_training(step).level == Level::Improved;
         self.saved_steps.iter().copied().filter(has_gained).chain([before_harm]).max()
     }
 
-    fn find_step_before_drift(&self, newest: u64) -> Option<u64> {
-        let drift = self.drift.as_ref()?;
-        let has_drifted = drift.checks.iter().any(|check| check.has_drifted());
-        // The first signs of drift are weak evidence. They give way to a test, and never cost the whole run.
-        let heeds_first_signs = drift.good_step > 0 && !self.gains.contains_key(&newest);
-        (has_drifted || (drift.has_begun() && heeds_first_signs)).then_some(drift.good_step)
+    /// The sign that training has harmed the newest checkpoint, if there is one.
+    pub fn find_harm(&self) -> Option<Harm> {
+        // Weaker signs than an alarm or a clear drift give way to a test.
+        let is_untested = !self.gains.contains_key(&self.newest_checkpoint?);
+        let drift = self.drift.as_ref();
+        if let Some(good_step) = self.named_by_sentinel {
+            let sign = if drift.is_some_and(Drift::has_begun) { "the drift" } else { "the sentinel's alarm" };
+            return Some(Harm { sign, good_step });
+        }
+        let has_drifted = |drift: &Drift| drift.checks.iter().any(|check| check.has_drifted());
+        if let Some(drift) = drift.filter(|drift| has_drifted(drift) || (drift.has_begun() && is_untested)) {
+            return Some(Harm { sign: "the drift", good_step: drift.good_step });
+        }
+
+        let heeds_reward = is_untested && !self.config.objective.distils();
+        let fall = RewardFall::find(&self.points).filter(|fall| heeds_reward && fall.is_collapse())?;
+        let good_step = self.saved_steps.iter().copied().filter(|&step| step <= fall.sound_steps).max().unwrap_or(0);
+        Some(Harm { sign: "the collapse of its reward", good_step })
     }
 
     /// The run's drift, if it has drifted and no test overrules that.
     pub fn find_standing_drift(&self) -> Option<&Drift> {
         self.drift.as_ref().filter(|drift| drift.has_drifted() && self.find_good_step() <= Some(drift.good_step))
+    }
+
+    /// Whether the run has a test, and yet nothing has measured the model of this step.
+    pub fn awaits_test(&self, step: u64) -> bool {
+        let has_test = self.config.eval.enabled && self.test_rows.count > 0;
+        has_test && step > 0 && !self.gains.contains_key(&step) && self.list_comparisons(step).is_empty()
+    }
+
+    /// The command that gives a model the test that it has missed.
+    pub fn name_test_command(&self) -> &'static str {
+        if self.is_judged_by_reward { "quorum compare RUN_DIR" } else { "quorum compare RUN_DIR --by-labels" }
+    }
+
+    /// Whether the run's prompt has an instruction, and its test can say if the bare question would be better.
+    pub fn can_compare_with_bare(&self) -> bool {
+        let data = &self.config.data;
+        self.is_start_tested && self.has_readable_prompt() && !data.suffix.is_empty() && data.schema.is_empty()
+    }
+
+    /// The user's own instruction may ask for a format that only their functions read.
+    fn has_readable_prompt(&self) -> bool {
+        !self.is_judged_by_reward || self.config.data.suffix == DataSection::default().suffix
+    }
+
+    /// The step that a plain export takes, or 0 if it takes none. `None` if the run has no checkpoint yet.
+    pub fn find_export_step(&self) -> Option<u64> {
+        self.find_good_step().map(|step| if self.is_worth_using(step) && !self.awaits_test(step) { step } else { 0 })
     }
 
     /// Whether the model of this step differs from the start model, and was not measured as worse.
@@ -122,7 +180,7 @@ impl Findings {
     /// Completes a measurement of this step with the step's name, the check for forgetting and what to do next.
     pub fn present(&self, step: u64, mut outcome: Outcome) -> Outcome {
         let effect = prompt_effect::find(&self.dir);
-        if let Some(effect) = effect {
+        if let Some(effect) = &effect {
             outcome.prompt = effect.describe(self.gains.get(&step).map(|gains| gains.greedy));
         }
         if step == 0 {
@@ -134,7 +192,7 @@ impl Findings {
             outcome.next = next;
         }
         if effect.is_some_and(|effect| effect.gain.change > 0.0) && outcome.level != Level::Improved {
-            outcome.next += "; with --step 0, `quorum export` writes the start model with the chosen prompt";
+            outcome.next += "; with --step 0, `quorum export` writes the start model with the run's prompt";
         }
         outcome.at_step(step).in_run(&self.dir).with_forgetting(self.find_forgetting(step).as_ref())
     }
@@ -146,7 +204,7 @@ impl Findings {
             return Some(if is_stopped { KEEP_START_MODEL } else { "go on with quorum resume RUN_DIR" }.into());
         };
         if good == step {
-            None
+            self.awaits_test(step).then(|| format!("test this model with {}", self.name_test_command()))
         } else if level == Level::Improved && self.saved_steps.contains(&step) {
             Some(format!("export this model with quorum export RUN_DIR --step {step} --to DIR"))
         } else if !self.is_worth_using(good) {
@@ -156,8 +214,26 @@ impl Findings {
         }
     }
 
-    /// The strongest evidence on this step, from the run's test and from comparisons.
+    /// The outcome of this step, without its name and the advice.
     fn assess(&self, step: u64) -> Outcome {
+        self.hold_against_bare(step, self.assess_training(step))
+    }
+
+    /// A model must match the start model both with the run's prompt, as in `outcome`, and with the bare question.
+    pub fn hold_against_bare(&self, step: u64, outcome: Outcome) -> Outcome {
+        let untrained = Gain { change: 0.0, interval: [0.0; 2] };
+        let tested = self.gains.get(&step).map(|gains| gains.greedy);
+        let training = if step == 0 { Some(untrained) } else { tested.or(outcome.gain) };
+        match prompt_effect::find(&self.dir).filter(|_| self.has_readable_prompt()).zip(training) {
+            Some((effect, training)) => {
+                outcome.held_against_bare(effect.compare_with_bare(training, self.scores.get(&step)), self.test_rows)
+            }
+            None => outcome,
+        }
+    }
+
+    /// The strongest evidence on what training has done up to this step, from the run's test and from comparisons.
+    fn assess_training(&self, step: u64) -> Outcome {
         let tested = self.gains.get(&step).map(|&gains| Outcome::from_gains(step, gains, self.test_rows));
         let no_signal = NoSignal::find(self.points.get(..step as usize).unwrap_or_default(), &self.config);
         tested.unwrap_or_default().combined_with(&self.list_comparisons(step)).with_no_signal(no_signal)
@@ -183,7 +259,6 @@ impl Findings {
 mod tests {
     use super::*;
     use quorum_core::drift::{DriftCheck, DriftVerdict};
-    use quorum_votes::evaluate::Gain;
 
     /// A run of 30 steps that saved every tenth, and had lost these percentages of the clear answers at each.
     fn make_run(lost: [u32; 3], tested: &[(u64, f64)]) -> Findings {
@@ -200,6 +275,7 @@ mod tests {
                 where_valid: None,
                 reward: None,
                 in_form: 0.0,
+                obstacle: None,
             }
         };
         Findings {
@@ -224,7 +300,8 @@ mod tests {
             ([40, 50, 60], vec![], 0),
             ([0, 5, 13], vec![], 20),
             ([0, 5, 13], vec![(30, 0.01)], 30),
-            ([9, 10, 13], vec![], 30),
+            ([9, 10, 13], vec![], 0),
+            ([9, 10, 13], vec![(30, 0.01)], 30),
         ] {
             assert_eq!(make_run(lost, &tested).find_good_step(), Some(expected), "{lost:?} {tested:?}");
         }

@@ -9,7 +9,8 @@
 //!   are in the ledger.
 //! - `trial.work/`: The request of a run whose settings are still being chosen, and the runs of its trial.
 //! - `inherited.toml`: The settings that a run took over from the run that it goes on from.
-//! - `prompt.json`: The start model's accuracy without and with the chosen prompt. The mirror does not copy it.
+//! - `prompt.json`: The start model's accuracy without and with the run's prompt. The mirror does not copy it.
+//! - `earlier-rows.bin`: Hashes of the rows that the runs before this one have trained on. Nor does it copy these.
 //! - `weights/`: Recent versions for the workers. The torch backend writes each as safetensors shards in
 //!   `train.precision`.
 //! - `endpoints.json`: The running coordinator's addresses, for `status` and `--coordinator-file`.

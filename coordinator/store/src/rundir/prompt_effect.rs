@@ -1,4 +1,4 @@
-//! What the prompt that Quorum chose gains on the run's test, without any training.
+//! What the instruction of a run's prompt gains on the run's test, without any training.
 
 use super::error::RunDirError;
 use super::journal::{read_lines, write_lines};

@@ -2,41 +2,48 @@
 
 use super::{Evaluation, Gain, average};
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 /// An answer of fewer words is short already.
 const MIN_LONG_WORDS: u32 = 3;
 
-/// The start model's greedy accuracy without and with the instruction that Quorum chose.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+/// The start model's greedy accuracy without and with the instruction of the run's prompt.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PromptEffect {
     pub bare: f64,
     pub prompted: f64,
     pub gain: Gain,
+    /// Each row's score with the bare question, by its number.
+    #[serde(default)]
+    pub bare_scores: BTreeMap<u64, f64>,
 }
 
 impl PromptEffect {
     /// `None` if the two evaluations share no row.
     pub fn measure(bare: &Evaluation, prompted: &Evaluation) -> Option<Self> {
         // A longer prompt may have cost some rows, so their places can differ.
-        let by_row = HashMap::<u64, _>::from_iter(bare.questions.values().map(|question| (question.row, question)));
-        let mut bare_scores = Vec::new();
-        let mut differences = Vec::new();
-        for question in prompted.questions.values() {
-            let Some(bare_question) = by_row.get(&question.row) else { continue };
-            let bare_score = bare_question.greedy?;
-            bare_scores.push(bare_score);
-            differences.push(question.greedy? - bare_score);
-        }
-        let gain = Gain::from_differences(&differences)?;
-        let bare = average(&bare_scores);
-        Some(Self { bare, prompted: bare + gain.change, gain })
+        let mut bare_scores = bare.list_greedy_scores();
+        let prompted_scores = prompted.list_greedy_scores();
+        bare_scores.retain(|row, _| prompted_scores.contains_key(row));
+        let gain = pair_by_row(&bare_scores, &prompted_scores)?;
+        let bare = average(&Vec::from_iter(bare_scores.values().copied()));
+        Some(Self { bare, prompted: bare + gain.change, gain, bare_scores })
+    }
+
+    /// A trained model's gain over the start model with the bare question. `training` is its gain with the same prompt,
+    /// and `scores` has its score on each row of the test, if that is known.
+    pub fn compare_with_bare(&self, training: Gain, scores: Option<&BTreeMap<u64, f64>>) -> Gain {
+        scores.and_then(|scores| pair_by_row(&self.bare_scores, scores)).unwrap_or_else(|| {
+            // Without the rows, the sum of the two intervals is on the safe side.
+            let interval = [0, 1].map(|end| self.gain.interval[end] + training.interval[end]);
+            Gain { change: self.gain.change + training.change, interval }
+        })
     }
 
     /// The accuracies in a sentence. `training` is the trained model's gain over the prompted start model.
     pub fn describe(&self, training: Option<Gain>) -> String {
         let mut line = format!(
-            "the start model has {:.1} % with the bare question, and {:.1} % with the chosen prompt",
+            "the start model has {:.1} % with the bare question, and {:.1} % with the run's prompt",
             100.0 * self.bare,
             100.0 * self.prompted
         );
@@ -51,7 +58,16 @@ impl PromptEffect {
     }
 }
 
+fn pair_by_row(before: &BTreeMap<u64, f64>, after: &BTreeMap<u64, f64>) -> Option<Gain> {
+    Gain::from_differences(&Vec::from_iter(after.iter().filter_map(|(row, score)| Some(score - before.get(row)?))))
+}
+
 impl Evaluation {
+    /// The score of each greedy response, by the number of its row.
+    pub fn list_greedy_scores(&self) -> BTreeMap<u64, f64> {
+        self.questions.values().filter_map(|question| Some((question.row, question.greedy?))).collect()
+    }
+
     /// The change in greedy accuracy that comes from the questions whose answer became readable or much shorter.
     pub(super) fn measure_gain_in_form(&self, after: &Evaluation) -> f64 {
         let mut changes = Vec::new();

@@ -49,13 +49,20 @@ pub struct Graded {
     pub texts: Option<Box<Texts>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewards: Option<FunctionScores>,
+    /// With the greedy response: the number of the question's lettered options.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub options: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// What a run's reward functions give the responses to a held-out question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FunctionScores {
     pub samples: Vec<f32>,
-    /// Whether they, and not accuracy, show if the model got better.
+    /// Whether they show if the model got better, where accuracy cannot.
     pub decides: bool,
 }
 
@@ -167,6 +174,7 @@ impl Graded {
             set: None,
             texts: None,
             rewards: None,
+            options: 0,
         }
     }
 }

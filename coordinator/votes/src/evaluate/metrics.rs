@@ -1,6 +1,6 @@
 //! The figures of an evaluation, and their form in JSON.
 
-use super::{RewardGain, RewardMetrics};
+use super::{Obstacle, RewardGain, RewardMetrics};
 use crate::interval::{DIFFERENCE, SCORE, interval};
 use quorum_core::health::Probe;
 use serde::{Deserialize, Serialize};
@@ -76,7 +76,7 @@ pub struct Gain {
 
 impl Gain {
     /// The mean of paired differences; `None` if there are none.
-    pub(crate) fn from_differences(differences: &[f64]) -> Option<Self> {
+    pub fn from_differences(differences: &[f64]) -> Option<Self> {
         if differences.is_empty() {
             return None;
         }
@@ -111,6 +111,9 @@ pub struct Gains {
     /// The part of the change in `greedy` that comes from answers that became readable or much shorter.
     #[serde(default)]
     pub in_form: f64,
+    /// What may keep the test from showing a gain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
 }
 
 impl Gains {

@@ -2,7 +2,9 @@
 
 mod form;
 mod graded;
+pub(crate) mod measure;
 mod metrics;
+mod obstacle;
 mod question;
 mod rewards;
 
@@ -10,6 +12,7 @@ pub use form::PromptEffect;
 pub(crate) use graded::evaluation_rule;
 pub use graded::{FieldGrade, FunctionScores, Graded, ListScores, Texts};
 pub use metrics::{EvalMetrics, FieldAccuracy, Gain, Gains, average, mean_with_interval};
+pub use obstacle::Obstacle;
 pub use rewards::{RewardGain, RewardMetrics};
 
 use crate::interval::{SCORE, interval};
@@ -124,14 +127,20 @@ impl Evaluation {
         };
         let greedy_if_valid: Measure = |question| question.greedy.filter(|_| question.valid == Some(1.0));
         let where_valid = self.list_differences(after, greedy_if_valid).flatten();
+        let greedy = gain_in(|question| question.greedy)?;
+        let reward = self.measure_reward_gain(after, greedy);
+        let valid = gain_in(|question| question.valid);
+        // A schema's answers are its fields, and the share of valid objects speaks for them.
+        let reads_answers = valid.is_none() && !reward.is_some_and(|reward| reward.decides);
         Some(Gains {
-            greedy: gain_in(|question| question.greedy)?,
+            greedy,
             mean: gain_in(|question| question.sampled)?,
             mean_cool: gain_in(|question| question.cool)?,
             vote: gain_in(|question| question.vote)?,
-            valid: gain_in(|question| question.valid),
+            valid,
             where_valid: Gain::from_differences(&Vec::from_iter(where_valid)),
-            reward: self.measure_reward_gain(after),
+            reward,
+            obstacle: Obstacle::find(self, after, reads_answers),
             in_form: self.measure_gain_in_form(after),
         })
     }
@@ -195,8 +204,10 @@ pub struct BestStep {
 }
 
 impl BestStep {
-    pub fn new(step: u64, metrics: &EvalMetrics) -> Self {
-        let reward = metrics.reward.filter(|reward| reward.decides).map(|reward| reward.greedy);
+    /// All steps are rated by the measure that suits the `start` model.
+    pub fn new(step: u64, metrics: &EvalMetrics, start: &EvalMetrics) -> Self {
+        let is_by_reward = start.reward.is_some_and(|reward| reward.decides);
+        let reward = metrics.reward.filter(|_| is_by_reward).map(|reward| reward.greedy);
         Self { step, greedy: metrics.greedy, reward }
     }
 
@@ -206,7 +217,9 @@ impl BestStep {
         questions: u32,
         steps: impl IntoIterator<Item = u64>,
     ) -> Option<Self> {
-        let rate = |step| Some(Self::new(step, &evaluations.get(&step)?.metrics(questions)?));
+        let measure = |step| evaluations.get(&step)?.metrics(questions);
+        let start = measure(0);
+        let rate = |step| measure(step).map(|metrics| Self::new(step, &metrics, start.as_ref().unwrap_or(&metrics)));
         steps.into_iter().filter_map(rate).max_by(|a, b| a.score().total_cmp(&b.score()).then(a.step.cmp(&b.step)))
     }
 

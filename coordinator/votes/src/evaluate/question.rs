@@ -4,6 +4,7 @@ use super::metrics::ratio;
 use super::{Graded, average};
 use quorum_core::task::TaskKind;
 use serde_json::Value;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// All that the metrics and the gains need of a question. A score is `None` while its result is missing.
 #[derive(Debug, Clone)]
@@ -13,15 +14,20 @@ pub(super) struct QuestionScores {
     pub sampled: Option<f64>,
     pub cool: Option<f64>,
     pub vote: Option<f64>,
+    /// The share of the samples that were cut off, and 1 if the greedy response was.
     pub truncated: Option<f64>,
+    pub greedy_truncated: Option<f64>,
     /// With a schema: 1 if the greedy response is a valid object, and otherwise 0.
     pub valid: Option<f64>,
     pub greedy_reward: Option<f64>,
     pub sampled_reward: Option<f64>,
-    /// Whether the rewards, and not accuracy, show if the model got better.
-    pub reward_decides: bool,
+    /// As [`FunctionScores::decides`](super::FunctionScores::decides).
+    pub reward_may_decide: bool,
     /// The words of the greedy answer; `None` if none could be read.
     pub answer_words: Option<u32>,
+    pub answer_hash: u64,
+    /// As [`Graded::options`].
+    pub options: u32,
     /// The greedy response's score on each labelled field.
     pub fields: Box<[(String, f64)]>,
     pub set: Option<Box<str>>,
@@ -65,11 +71,14 @@ impl QuestionAnswers {
             cool: self.result(TaskKind::EvalCool).map(Graded::share),
             vote: sampled.map(Graded::vote_share),
             truncated: sampled.map(|graded| ratio(graded.truncated as usize, graded.correct.len())),
+            greedy_truncated: greedy.map(|graded| graded.truncated.into()),
             valid: self.valid(),
             greedy_reward: self.reward(TaskKind::EvalGreedy),
             sampled_reward: self.reward(TaskKind::EvalSampled),
-            reward_decides: greedy.and_then(|graded| graded.rewards.as_ref()).is_some_and(|rewards| rewards.decides),
+            reward_may_decide: greedy.and_then(|graded| graded.rewards.as_ref()).is_some_and(|rewards| rewards.decides),
             answer_words: greedy_answer.map(|answer| answer.split_whitespace().count() as u32),
+            answer_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(greedy_answer),
+            options: greedy.map_or(0, |graded| graded.options),
             fields: fields.map(|field| (field.name.clone(), field.graded.share())).collect(),
             set: greedy.and_then(|graded| graded.set.as_deref()).map(Box::from),
         }

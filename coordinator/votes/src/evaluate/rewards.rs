@@ -1,5 +1,6 @@
 //! The scores that a run's reward functions give its held-out responses.
 
+use super::measure::{Reading, does_accuracy_decide, is_gradable};
 use super::{Evaluation, Gain, QuestionScores, average};
 use crate::interval::interval;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ pub struct RewardMetrics {
     pub greedy_interval: [f64; 2],
     /// That of the sampled responses.
     pub mean: f64,
-    /// Whether it, and not accuracy, shows if the model got better.
+    /// Whether it, and not accuracy, shows how good this version is.
     pub decides: bool,
 }
 
@@ -21,7 +22,7 @@ pub struct RewardMetrics {
 pub struct RewardGain {
     #[serde(flatten)]
     pub gain: Gain,
-    /// As [`RewardMetrics::decides`].
+    /// Whether it, and not accuracy, shows which model is better.
     pub decides: bool,
 }
 
@@ -50,8 +51,8 @@ impl fmt::Display for RewardGain {
 
 impl Evaluation {
     /// `None` if no function has scored the responses. A question that could not be sampled counts as 0.
-    pub(super) fn measure_rewards(&self) -> Option<RewardMetrics> {
-        let decides = self.questions.values().find(|question| question.greedy_reward.is_some())?.reward_decides;
+    pub fn measure_rewards(&self) -> Option<RewardMetrics> {
+        let decides = self.may_reward_decide()? && !is_gradable(self.list_readings());
         let greedy = self.measure_all(|question| question.greedy_reward);
         Some(RewardMetrics {
             greedy: average(&greedy),
@@ -61,8 +62,22 @@ impl Evaluation {
         })
     }
 
-    pub(super) fn measure_reward_gain(&self, after: &Self) -> Option<RewardGain> {
-        let decides = self.measure_rewards().and(after.measure_rewards())?.decides;
+    /// `None` if no function has scored the responses.
+    fn may_reward_decide(&self) -> Option<bool> {
+        Some(self.questions.values().find(|question| question.greedy_reward.is_some())?.reward_may_decide)
+    }
+
+    fn list_readings(&self) -> impl Iterator<Item = Reading> {
+        let to_reading = |question: &QuestionScores| Reading {
+            has_answer: question.answer_words.is_some(),
+            score: question.greedy.unwrap_or(0.0),
+        };
+        self.questions.values().map(to_reading)
+    }
+
+    pub(super) fn measure_reward_gain(&self, after: &Self, accuracy: Gain) -> Option<RewardGain> {
+        let may_decide = self.may_reward_decide().and(after.may_reward_decide())?;
+        let decides = may_decide && !does_accuracy_decide(self.list_readings(), accuracy);
         let scores = [self, after].map(|evaluation| evaluation.measure_all(|question| question.greedy_reward));
         let or_zero = |question: &QuestionScores| Some(question.greedy_reward.unwrap_or(0.0));
         let differences = Vec::from_iter(self.list_differences(after, or_zero).flatten());
@@ -83,23 +98,35 @@ mod tests {
     use quorum_core::task::TaskKind;
     use std::collections::BTreeMap;
 
-    /// Forty questions, which are all right or all wrong.
-    fn evaluate(is_right: bool, reward: f32, decides: bool) -> Evaluation {
+    /// Forty questions with one answer. Their label is "43".
+    fn evaluate(answer: Option<&str>, reward: f32, decides: bool) -> Evaluation {
         let mut evaluation = Evaluation::default();
         for (index, kind) in (0..40).flat_map(|index| TaskKind::EVALUATION.map(|kind| (index, kind))) {
-            let rewards = Some(FunctionScores { samples: vec![reward], decides });
-            evaluation.add(index, index.into(), kind, Graded { correct: vec![is_right], rewards, ..Graded::failed(1) });
+            let graded = Graded {
+                correct: vec![answer == Some("43")],
+                answers: vec![answer.map(str::to_owned)],
+                rewards: Some(FunctionScores { samples: vec![reward], decides }),
+                ..Graded::failed(1)
+            };
+            evaluation.add(index, index.into(), kind, graded);
         }
         evaluation
     }
 
     #[test]
-    fn the_score_decides_the_outcome_and_the_best_step_unless_the_vote_is_the_ground_truth() {
-        for (decides, level, best) in [(true, Level::Improved, 1), (false, Level::Worse, 0)] {
-            let all = BTreeMap::from([(0, evaluate(true, -4.0, decides)), (1, evaluate(false, 2.0, decides))]);
+    fn the_score_decides_the_outcome_and_the_best_step_only_where_accuracy_cannot() {
+        let cases = [
+            (Some("43"), Some("are"), true, Level::Worse, 0),
+            (Some("43"), None, true, Level::Worse, 0),
+            (None, None, true, Level::Improved, 1),
+            (Some("{}"), Some("[]"), true, Level::Improved, 1),
+            (None, None, false, Level::CannotTell, 1),
+        ];
+        for (before, after, may_decide, level, best) in cases {
+            let all = BTreeMap::from([(0, evaluate(before, -4.0, may_decide)), (1, evaluate(after, 2.0, may_decide))]);
             let gains = all[&0].gain(&all[&1]).unwrap();
             assert_eq!(gains.reward.unwrap().gain.change, 6.0);
-            assert_eq!(gains.shows_gain(), decides);
+            assert_eq!(gains.shows_gain(), level == Level::Improved);
             assert_eq!(Outcome::from_gains(1, gains, TestRows { count: 40, trained_on: 0 }).level, level);
             assert_eq!(BestStep::find(&all, 40, 0..=1).unwrap().step, best);
         }

@@ -12,7 +12,7 @@ pub enum GroundTruth {
     /// The row's label.
     #[default]
     Label,
-    /// The group's majority answer, so that no label is used. A group without one is dropped.
+    /// The group's majority answer, which needs no labels. A group without one is dropped.
     Majority,
     /// Python's `None`, for functions that need no ground truth.
     None,

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnTrip {
-    /// Stop a run that learns from its own vote, unless its labelled test shows a gain. Stop any other run only if it
-    /// has had nothing to learn from.
+    /// Stop a run that learns from its own vote or whose reward has fallen, unless its labelled test shows a gain. Stop
+    /// any other run only if it has had nothing to learn from.
     #[default]
     Auto,
     /// Log it and continue.

@@ -1,5 +1,6 @@
 //! What the last release offered, and what any release stored, keeps working. `tests/fixtures` has it, by commit.
 
+mod chained_runs;
 mod documents;
 mod fields;
 mod interfaces;

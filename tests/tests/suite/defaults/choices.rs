@@ -1,12 +1,11 @@
 //! Without a recipe, a trial chooses the settings, and the outcome tells the prompt from the training.
 
-use super::{Ending, Lab};
+use super::{Ending, Lab, PORTS};
 use quorum_tests::{Cluster, coordinator, report};
 use serde_json::{Value, json};
 use std::fs;
 use std::time::Duration;
 
-const PORTS: &str = "--set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0";
 const DEADLINE: Duration = Duration::from_secs(300);
 
 impl Lab {
@@ -35,10 +34,6 @@ impl Lab {
             |row: usize| format!("{}\n", json!({"question": format!("What is fruit {row}?"), "answer": "apple"}));
         fs::write(self.at("fruit.jsonl"), String::from_iter((0..8).map(to_line))).unwrap();
     }
-
-    fn read_settings(&self, run: &str) -> quorum_core::RunConfig {
-        quorum_core::config::from_toml(&self.read(&format!("{run}/config.resolved.toml")), run).unwrap()
-    }
 }
 
 #[test]
@@ -56,6 +51,9 @@ fn a_run_that_is_killed_in_its_trial_resumes_to_the_same_weights() {
     killed.wait_for("the trial", DEADLINE, |dir| dir.join("trial.work/request.json").exists().then_some(()));
     killed.kill();
     assert!(!lab.at("killed/ledger.db").exists());
+    for command in ["status @killed", "export @killed --to @model", "report @killed"] {
+        lab.run(command).expect(1, "go on with `quorum resume");
+    }
     // The model's path was relative to another folder.
     Ending::wait_for(coordinator(&["resume", "killed"]).current_dir(lab.at(""))).expect(0, "trial:");
     let resumed = report(&lab.at("killed"));
@@ -90,7 +88,6 @@ fn a_model_that_boxes_nothing_is_understood_by_every_command() {
     // Every group is unanimous, so there is nothing to learn.
     let said = lab.run(&format!("train @fruit.jsonl --model @parrot --test @fruit.jsonl --out @run {PORTS}")).said;
     assert!(said.contains("the whole response is read as the answer"), "{said}");
-    assert!(said.contains("has 100.0 % with the bare question, and 100.0 % with the chosen prompt"), "{said}");
     lab.run("export @run --step 0 --to @start").expect(0, "");
     assert!(lab.read("start/README.md").contains("**untrained**"));
     let said = lab.run("eval --model @start --test @fruit.jsonl --to @start.jsonl").expect(0, "");

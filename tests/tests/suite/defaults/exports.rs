@@ -113,3 +113,21 @@ fn its_fixed_question_is_only_for_data_without_other_questions() {
     lab.run("label @own.jsonl --voter @model --set teacher.temperature=0.01 --to @voted.jsonl").expect(0, "");
     assert_eq!(lab.read_column("asked.jsonl", "answer"), lab.read_column("voted.jsonl", "label"));
 }
+
+#[test]
+fn an_export_removes_the_drafts_of_killed_exports_but_not_one_that_is_being_written() {
+    let lab = Lab::new();
+    lab.train(&["run.steps=1"]).expect(0, "");
+    for draft in [".model.tmp-1-0", ".model.tmp-2-0"] {
+        std::fs::create_dir(lab.at(draft)).unwrap();
+        std::fs::write(lab.at(draft).join("model.safetensors"), "part").unwrap();
+    }
+    let writer = std::fs::File::open(lab.at(".model.tmp-2-0")).unwrap();
+    writer.lock().unwrap();
+    lab.run("export @run --step last --to @model").expect(0, "");
+    assert!(!lab.at(".model.tmp-1-0").exists() && lab.at(".model.tmp-2-0").exists());
+
+    let settings = lab.read("model/quorum.json") + &" ".repeat(9 << 20);
+    std::fs::write(lab.at("model/quorum.json"), settings).unwrap();
+    lab.run("ask --model @model Which?").expect(1, "larger than the limit of 8 MiB");
+}

@@ -1,7 +1,9 @@
 //! With default settings, a run stops before it does harm, and its export is the model that its outcome is about.
 
+mod children;
 mod choices;
 mod exports;
+mod harm;
 mod inputs;
 mod outcomes;
 mod second_run;
@@ -12,6 +14,8 @@ use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+
+const PORTS: &str = "--set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0";
 
 /// A folder with the run `run`. In a command line, `@` stands for the folder.
 struct Lab(tempfile::TempDir);
@@ -69,6 +73,10 @@ impl Lab {
 
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.at(name)).unwrap()
+    }
+
+    fn read_settings(&self, run: &str) -> quorum_core::RunConfig {
+        quorum_core::config::from_toml(&self.read(&format!("{run}/config.resolved.toml")), run).unwrap()
     }
 
     /// One key of each line of JSON.

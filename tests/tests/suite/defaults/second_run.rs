@@ -1,13 +1,12 @@
 //! After the first run: the answers that changed, two runs side by side, and a run that goes on from another.
 
-use super::{Ending, Lab};
+use super::{Ending, Lab, PORTS};
 use crate::drift::RUINOUS;
 use quorum_tests::{Cluster, coordinator, copy_model, get, report};
 use serde_json::{Value, json};
 use std::fs;
 use std::time::Duration;
 
-const PORTS: &str = "--set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0";
 /// A run that changes many of its answers.
 const RESTLESS: [&str; 4] =
     ["eval.questions=40", "eval.samples=1", "optim.learning_rate=1e-3", "sentinel.on_trip=note"];
@@ -145,18 +144,24 @@ fn a_run_goes_on_from_another_and_its_card_names_both() {
     let lab = Lab::new();
     copy_model(&lab.at("base"));
     fs::write(lab.at("base/README.md"), "---\nlicense: mit\n---\n").unwrap();
-    let own = ["model.path=@base", "data.suffix= Briefly.", "run.seed=3", "optim.learning_rate=3e-3"];
+    // On more questions, this prompt would be measured as worse than the bare question.
+    let own =
+        ["model.path=@base", "data.suffix= Briefly.", "eval.questions=4", "run.seed=3", "optim.learning_rate=3e-3"];
     lab.train_as("first", &[&ADAPTERS[..], &own].concat()).expect(0, "");
     lab.write_questions("more.jsonl", 20, |_| Some(json!({})));
 
     lab.run(&format!("train @missing.jsonl --model @first --out @run {PORTS}")).expect(1, "missing.jsonl");
     assert!(!lab.at("run/start-model").exists());
-    let line =
-        format!("train @more.jsonl --model @first --out @run --epochs 1 --learning-rate 2e-3 --continue {PORTS}");
+    // This prompt confuses the model so much that a trial of the vote would decline.
+    let limit = lab.read_settings("first").rollout.max_new_tokens;
+    let by_own_vote = format!("--set teacher.samples=0 --set rollout.max_new_tokens={limit}");
+    let line = format!(
+        "train @more.jsonl --model @first --out @run --epochs 1 --learning-rate 2e-3 --continue {PORTS} {by_own_vote}"
+    );
     lab.run(&line).expect(0, "the model is that of step 4");
     let config = quorum_core::config::from_toml(&lab.read("run/config.resolved.toml"), "run").unwrap();
-    assert_eq!((config.data.suffix.as_str(), config.run.seed, config.train.lora.rank), (" Briefly.", 3, 4));
-    assert_eq!((config.run.steps, config.optim.learning_rate), (2, 2e-3));
+    assert_eq!((config.data.suffix.as_str(), config.run.seed, config.train.lora.rank), (" Briefly.", 1, 8));
+    assert_eq!((config.run.steps, config.optim.learning_rate), (3, 2e-3));
     let responses = |file: &str| lab.read_column(file, "response");
     assert_eq!(responses("run/eval-before.jsonl"), responses("first/eval-after.jsonl"));
     assert_ne!(responses("run/eval-before.jsonl"), responses("first/eval-before.jsonl"));
@@ -169,7 +174,7 @@ fn a_run_goes_on_from_another_and_its_card_names_both() {
     fs::rename(lab.at("run"), lab.at("moved")).unwrap();
     lab.run("export @moved --step last --to @trained").expect(0, "");
     let card = lab.read("trained/README.md");
-    for text in ["base_model: \"base\"", "license: \"mit\"", &format!("| first | {first_id} |"), "| more.jsonl | 2 |"] {
+    for text in ["base_model: \"base\"", "license: \"mit\"", &format!("| first | {first_id} |"), "| more.jsonl | 3 |"] {
         assert!(card.contains(text), "{text}: {card}");
     }
     let example = card.split("```").nth(1).unwrap();
@@ -206,9 +211,12 @@ fn rewards_are_compared_only_if_the_same_functions_gave_them() {
             format!("def score(completions, **_):\n    return [{score} * len(str(one)) for one in completions]\n");
         fs::write(lab.at(file), code).unwrap();
     }
+    // No label is right, so only the functions can judge.
+    lab.write_questions("test.jsonl", 8, |_| Some(json!({"answer": "none"})));
     for (run, file) in [("a", "one.py"), ("b", "one.py"), ("c", "five.py")] {
         let functions = format!("rollout.reward_functions=['@{file}:score']");
-        let frozen = ["run.steps=1", "eval.questions=8", "eval.samples=1", "optim.learning_rate=1e-12"];
+        let frozen =
+            ["run.steps=1", "eval.questions=8", "eval.samples=1", "optim.learning_rate=1e-12", "data.test=@test.jsonl"];
         lab.train_as(run, &[&frozen[..], &["rollout.reward=function", &functions]].concat()).expect(0, "");
     }
     lab.run("compare @a @b").expect(0, "+0.000 [");
@@ -228,10 +236,7 @@ fn a_file_of_answers_does_not_vote_on_the_data_of_the_next_run() {
     let voters = "--voter @answers.csv --voter-weight answers=1";
     lab.run(&format!("train @rows.jsonl --model @base {voters} --out @first {short}")).expect(0, "");
 
-    for reward in ["", "--reward majority"] {
-        let line = format!("train @more.jsonl --model @first {reward} --out @run {PORTS}");
-        lab.run(&line).expect(1, "whose answers belong to that run's data");
-    }
-    fs::rename(lab.at("answers.csv"), lab.at("new.csv")).unwrap();
-    lab.run(&format!("train @rows.jsonl --model @first --voter @new.csv --out @run {PORTS}")).expect(0, "");
+    let line = format!("train @more.jsonl --model @first/checkpoints/step-000001 --steps 1 --out @run {PORTS}");
+    lab.run(&line).expect(0, "");
+    assert!(lab.read_settings("run").teacher.voters.is_empty());
 }

@@ -2,6 +2,7 @@
 
 use super::prompt::{REASONING, choose_instruction};
 use super::situation::Situation;
+use quorum_votes::evaluate::Gain;
 
 /// Responses of this many words are reasoning, and no short answers.
 const REASONING_WORDS: f64 = 30.0;
@@ -42,15 +43,45 @@ pub struct Answering {
     /// The mean length of a response.
     pub words: f64,
     pub tokens: f64,
-    /// The length of the longest response. A few that the trial's limit cut off do not count.
+    /// The length of the longest response.
     pub most_tokens: u64,
     /// The mean share of the other instructions that lead to the same answer.
     pub agreement: f64,
-    /// Only in a run that trains on labels.
-    pub accuracy: Option<f64>,
+    pub beside_bare: BesideBare,
+    /// Whether each labelled row is right. Only in a run that trains on labels.
+    pub grades: Vec<bool>,
+}
+
+/// What an instruction does to the answers to the bare question, counted in rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BesideBare {
+    /// A short answer stands where there was a sentence, or more words around it.
+    pub shortened: usize,
+    /// A short answer has stayed.
+    pub kept: usize,
+    /// A short answer has become another, or is gone.
+    pub overturned: usize,
+}
+
+impl BesideBare {
+    /// Without labels, only shorter answers speak for an instruction. Each answer that it overturns may be a loss.
+    pub(super) fn is_clear_help(self) -> bool {
+        self.shortened >= 2 && self.shortened >= 2 * self.overturned && self.overturned <= self.kept
+    }
 }
 
 impl Answering {
+    pub(super) fn count_right(&self) -> usize {
+        self.grades.iter().filter(|&&is_right| is_right).count()
+    }
+
+    /// Whether it is right on more rows than `other`, by two standard errors of a sign test.
+    pub(super) fn is_clearly_better(&self, other: &Self) -> bool {
+        let differing = self.grades.iter().zip(&other.grades).filter(|(own, other)| own != other).count();
+        let lead = self.count_right().saturating_sub(other.count_right());
+        lead > 0 && lead * lead >= 4 * differing
+    }
+
     pub fn boxes(&self) -> bool {
         self.boxed >= USUALLY
     }
@@ -92,18 +123,24 @@ impl ImageSize {
     }
 }
 
-/// The shares of the samples for the larger size that give the greedy answer of each size.
+/// The greedy answers of two sizes, judged by the samples for the larger one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct SizeComparison {
     pub smaller: ImageSize,
     pub larger: ImageSize,
-    pub with_smaller: f64,
+    pub rows: usize,
+    /// The rows whose greedy answers differ.
+    pub changed: usize,
+    /// The share of the samples that give the larger size's answer.
     pub with_own: f64,
+    /// How much smaller the share is that gives the other size's.
+    pub loss: Gain,
 }
 
 impl SizeComparison {
+    /// A larger size takes several times as long, so it needs a loss that is both large and beyond chance.
     pub fn keeps_answers(&self) -> bool {
-        self.with_smaller >= (1.0 - TOLERATED_LOSS) * self.with_own
+        self.loss.change <= TOLERATED_LOSS * self.with_own || self.loss.interval[0] <= 0.0
     }
 
     pub fn choose(&self) -> ImageSize {

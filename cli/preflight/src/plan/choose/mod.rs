@@ -7,7 +7,7 @@ mod situation;
 #[cfg(test)]
 mod tests;
 
-pub use findings::{Answering, ImageSize, SizeComparison, TrialFindings, VoteTrial};
+pub use findings::{Answering, BesideBare, ImageSize, SizeComparison, TrialFindings, VoteTrial};
 pub use prompt::{BRIEF_INSTRUCTIONS, LETTER_INSTRUCTION, REASONING, choose_instruction, keeps_boxes};
 pub use situation::{Place, Scope, Situation, Survey, count_parameters};
 
@@ -136,16 +136,14 @@ impl Chooser<'_> {
 
     fn choose_images(&mut self, findings: &TrialFindings) {
         let Some(last) = findings.sizes.last() else { return };
-        let figures = format!(
-            "{:.0} % of the samples with {} give the answer of {}, and {:.0} % their own greedy one",
-            100.0 * last.with_smaller,
-            last.larger.name,
-            last.smaller.name,
-            100.0 * last.with_own
-        );
-        let verb = if last.keeps_answers() { "stay the same" } else { "change with less" };
+        let changes = format!("{} of {} answers", last.changed, last.rows);
+        let why = if last.keeps_answers() {
+            format!("a run with {} takes longer, and they change only {changes}", last.larger.name)
+        } else {
+            format!("they change {changes} beside {}, which is more than chance explains", last.smaller.name)
+        };
         let size = last.choose();
-        self.add(Topic::Images, format!("{}, because the answers {verb}: {figures}", size.name), size.to_settings());
+        self.add(Topic::Images, format!("{}, because {why}", size.name), size.to_settings());
     }
 
     fn choose_vote(&mut self, trial: VoteTrial, reasons: bool) {

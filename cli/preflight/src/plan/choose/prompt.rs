@@ -1,6 +1,6 @@
 //! Chooses the instruction that follows each question, and how the answer is read from a response.
 
-use super::findings::{Answering, TrialFindings};
+use super::findings::{Answering, BesideBare, TrialFindings};
 use super::situation::Situation;
 use crate::prepare::decisions::read_key;
 use quorum_core::config::SHORT_ANSWERS;
@@ -16,41 +16,43 @@ pub const BRIEF_INSTRUCTIONS: [&str; 4] = [
 /// It is tried too if most rows are multiple choice.
 pub const LETTER_INSTRUCTION: &str = "\nAnswer with the letter.";
 
-/// An instruction that costs more than this share of the boxes confuses the model.
-const TOLERATED_LOSS: f64 = 0.1;
 /// Responses up to this many times as long as the shortest count as the shortest.
 const SHORTEST_FACTOR: f64 = 1.5;
-/// The bounds of the token limit for short answers.
-const FEWEST_TOKENS: u64 = 16;
-const MOST_TOKENS: u64 = 256;
+/// A limit of tokens only guards against runaway responses. A few rows cannot show the longest that is normal, so the
+/// limit is several times the trial's longest, and at least these in training and in tests.
+const LENGTH_MARGIN: u64 = 4;
+const FEWEST_TOKENS: u64 = 256;
+const FEWEST_TEST_TOKENS: u64 = 1024;
 
-/// The reasoning instruction, or else the bare question, if the model usually boxes its answer with it.
-pub fn keeps_boxes(tried: &[Answering]) -> Option<&Answering> {
-    let find = |suffix: &str| tried.iter().find(|answering| answering.suffix == suffix && answering.boxes());
-    let bare = find("");
-    let is_confused = |reasoning: &Answering| bare.is_some_and(|bare| bare.boxed - reasoning.boxed > TOLERATED_LOSS);
-    find(REASONING).filter(|reasoning| !is_confused(reasoning)).or(bare)
+fn find<'a>(tried: &'a [Answering], suffix: &str) -> Option<&'a Answering> {
+    tried.iter().find(|answering| answering.suffix == suffix)
 }
 
-/// `None` before the trial.
+/// The bare question, or else the reasoning instruction, if the model usually boxes its answer with it.
+pub fn keeps_boxes(tried: &[Answering]) -> Option<&Answering> {
+    ["", REASONING].into_iter().filter_map(|suffix| find(tried, suffix)).find(|answering| answering.boxes())
+}
+
+/// The bare question, unless there is clear evidence for an instruction. `None` before the trial.
 pub fn choose_instruction<'a>(situation: &Situation, findings: &'a TrialFindings) -> Option<&'a Answering> {
     let tried = &findings.instructions;
     if situation.has_own_prompt() {
         return tried.first();
     }
-    let label_free = keeps_boxes(tried).or_else(|| find_most_agreed(tried))?;
-    let is_better =
-        |best: &Answering, other: &Answering| situation.trains_on_labels() && other.accuracy > best.accuracy;
-    Some(tried.iter().fold(label_free, |best, other| if is_better(best, other) { other } else { best }))
+    let bare = find(tried, "")?;
+    let by_form = keeps_boxes(tried).or_else(|| find_brief_instruction(tried));
+    let presumed = by_form.filter(|answering| answering.count_right() >= bare.count_right()).unwrap_or(bare);
+    let by_labels = tried.iter().filter(|answering| answering.is_clearly_better(presumed));
+    Some(by_labels.rev().max_by_key(|answering| answering.count_right()).unwrap_or(presumed))
 }
 
 /// Long sentences agree with each other without being right, so only the shortest responses take part. Of equals, the
 /// first that was tried wins.
-fn find_most_agreed(tried: &[Answering]) -> Option<&Answering> {
-    let brief = || tried.iter().filter(|answering| answering.suffix != REASONING);
+fn find_brief_instruction(tried: &[Answering]) -> Option<&Answering> {
+    let helpful = || tried.iter().filter(|one| one.suffix != REASONING && one.beside_bare.is_clear_help());
     // A model that says nothing is not brief.
-    let fewest_words = brief().map(|answering| answering.words.max(1.0)).fold(f64::INFINITY, f64::min);
-    let shortest = brief().filter(|answering| answering.words <= SHORTEST_FACTOR * fewest_words);
+    let fewest_words = helpful().map(|answering| answering.words.max(1.0)).fold(f64::INFINITY, f64::min);
+    let shortest = helpful().filter(|answering| answering.words <= SHORTEST_FACTOR * fewest_words);
     shortest.rev().max_by(|a, b| a.agreement.total_cmp(&b.agreement))
 }
 
@@ -72,9 +74,13 @@ pub(super) fn decide(situation: &Situation, findings: &TrialFindings, chosen: &A
             reason += "; the whole response is read as the answer";
         }
     }
-    // A program may reward longer responses.
-    if !chosen.reasons() && !situation.has_reward_program() {
-        settings.push(format!("rollout.max_new_tokens={}", (2 * chosen.most_tokens).clamp(FEWEST_TOKENS, MOST_TOKENS)));
+    if let Some(highest) = situation.find_highest_limit().map(u64::from) {
+        let guard = FEWEST_TOKENS.max(LENGTH_MARGIN * chosen.most_tokens);
+        let limit = if chosen.reasons() { highest } else { guard.min(highest) };
+        if limit != u64::from(situation.config.rollout.max_new_tokens) {
+            settings.push(format!("rollout.max_new_tokens={limit}"));
+            settings.push(format!("eval.max_new_tokens={}", limit.max(FEWEST_TEST_TOKENS)));
+        }
     }
     (reason, settings)
 }
@@ -85,19 +91,19 @@ fn explain_instruction(findings: &TrialFindings, chosen: &Answering) -> String {
         "" => "the bare question".to_owned(),
         other => format!("\"{}\"", other.trim()),
     };
-    let tried = findings.instructions.len();
-    match chosen.accuracy {
-        Some(accuracy) => {
-            format!("{name}, because none of {tried} is right more often on training rows ({:.0} %)", 100.0 * accuracy)
-        }
-        None if chosen.boxes() => {
-            format!("{name}, because {:.0} % of its responses end in a box", 100.0 * chosen.boxed)
-        }
-        None => format!(
-            "{name}, because reasoning seldom ends in a box, and of the instructions with the shortest responses \
-             ({:.1} words), its answers agree most with the others' ({:.0} %)",
-            chosen.words,
-            100.0 * chosen.agreement
-        ),
-    }
+    let BesideBare { shortened, kept, overturned } = chosen.beside_bare;
+    let why = if !chosen.grades.is_empty() {
+        let right = format!("{} of {} training rows", chosen.count_right(), chosen.grades.len());
+        format!("it is right on {right}, and none of the {} prompts is clearly better", findings.instructions.len())
+    } else if chosen.boxes() {
+        format!("{:.0} % of its responses end in a box", 100.0 * chosen.boxed)
+    } else if chosen.suffix.is_empty() {
+        "no instruction clearly helps".to_owned()
+    } else {
+        format!(
+            "it shortens {shortened} answers to the bare question, and keeps {kept} of the {} that were short already",
+            kept + overturned
+        )
+    };
+    format!("{name}, because {why}")
 }

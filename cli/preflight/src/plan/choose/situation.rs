@@ -2,7 +2,7 @@
 
 use super::super::Model;
 use crate::prepare::RunRequest;
-use quorum_core::config::{self, DataSection, Examined, ObjectiveKind, RunConfig, exported, sources};
+use quorum_core::config::{self, DataSection, Examined, ObjectiveKind, RolloutSection, RunConfig, exported, sources};
 use quorum_core::reward::RewardSource;
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
 use quorum_hub::{self as hub, Part};
@@ -116,7 +116,9 @@ impl Situation {
     pub fn examine(request: &RunRequest, config: &RunConfig, scope: Scope, place: Place) -> Self {
         let mut given = config::list_given_keys(request.config.as_deref(), &request.set);
         if exported::has_settings(&sources::expand_home(&config.model.path)) {
-            given.extend(exported::KEYS.map(str::to_owned));
+            // A limit that suited the model's earlier questions may cut off the answers to these.
+            let kept = exported::KEYS.into_iter().filter(|key| !key.ends_with(".max_new_tokens"));
+            given.extend(kept.map(str::to_owned));
         }
         let mut situation = Self { scope, config: config.clone(), given, place, survey: Survey::default() };
         let may_rotate = situation.can_rotate() && !situation.is_given("view.rotate_options");
@@ -142,6 +144,15 @@ impl Situation {
             || !config.data.schema.is_empty()
             || config.vote.by_program()
             || self.has_reward_program()
+    }
+
+    /// The highest limit of tokens that the trial may choose. `None` if the limit is not the trial's to choose.
+    pub fn find_highest_limit(&self) -> Option<u32> {
+        let limit = self.config.rollout.max_new_tokens;
+        let is_models = exported::has_settings(&sources::expand_home(&self.config.model.path));
+        // A program may reward longer responses.
+        let is_open = !self.is_given("rollout.max_new_tokens") && !self.has_reward_program();
+        is_open.then(|| if is_models { limit.max(RolloutSection::default().max_new_tokens) } else { limit })
     }
 
     /// Whether the user has said where a response's answer stands.

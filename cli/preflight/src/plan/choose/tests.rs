@@ -24,7 +24,9 @@ fn make_situation(set: &[&str], place: Place, parameters: u64) -> Situation {
 }
 
 fn answer(suffix: &str, boxed: f64, words: f64, agreement: f64) -> Answering {
-    Answering { suffix: suffix.into(), boxed, words, agreement, most_tokens: 2 * words as u64, ..Answering::default() }
+    let beside_bare = BesideBare { shortened: if suffix.is_empty() { 0 } else { 6 }, kept: 1, overturned: 1 };
+    let most_tokens = 2 * words as u64;
+    Answering { suffix: suffix.into(), boxed, words, agreement, most_tokens, beside_bare, ..Answering::default() }
 }
 
 fn find_reasoning() -> TrialFindings {
@@ -72,7 +74,8 @@ fn the_machine_and_the_models_size_choose_the_method_and_its_rate() {
 
             let short = settle(&situation, &find_short_answers());
             assert_eq!((short.optim.learning_rate, short.train.lora.rank, short.run.epochs), (rates[0], 8, 1.0));
-            assert_eq!((short.teacher.samples, short.rollout.max_new_tokens), (16, 16));
+            assert_eq!((short.teacher.samples, short.rollout.max_new_tokens), (16, 256));
+            assert_eq!(short.eval_tokens(), 1024);
         }
     }
 }
@@ -101,14 +104,43 @@ fn the_most_agreed_of_the_shortest_instructions_wins_unless_the_model_boxes() {
 }
 
 #[test]
-fn labels_choose_the_prompt_only_in_a_run_that_trains_on_them() {
-    let mut findings = find_short_answers();
-    for (answering, accuracy) in findings.instructions.iter_mut().zip([0.1, 0.0, 0.6, 0.3, 0.3]) {
-        answering.accuracy = Some(accuracy);
+fn the_bare_question_stays_without_clear_evidence() {
+    let situation = make_situation(&[], LAPTOP, 1);
+    for ([shortened, kept, overturned], suffix) in
+        [([0, 1, 7], ""), ([1, 7, 0], ""), ([3, 3, 2], ""), ([6, 0, 2], ""), ([3, 12, 1], "A phrase.")]
+    {
+        let mut findings = find_short_answers();
+        for answering in &mut findings.instructions[1..] {
+            answering.beside_bare = BesideBare { shortened, kept, overturned };
+        }
+        assert_eq!(settle(&situation, &findings).data.suffix, suffix, "{shortened} {kept} {overturned}");
     }
-    let choose_suffix = |set| settle(&make_situation(set, LAPTOP, 1), &findings).data.suffix;
-    assert_eq!(choose_suffix(&["rollout.reward=ground_truth"]), "Briefly.");
-    assert_eq!(choose_suffix(&[]), "A phrase.");
+}
+
+#[test]
+fn labels_overrule_the_form_only_if_they_are_clear() {
+    for (right, suffix) in [([1, 0, 8, 3, 3], "Briefly."), ([1, 0, 5, 3, 3], "A phrase."), ([4, 0, 5, 3, 3], "")] {
+        let mut findings = find_short_answers();
+        for (answering, right) in findings.instructions.iter_mut().zip(right) {
+            answering.grades = (0..8).map(|row| row < right).collect();
+        }
+        let situation = make_situation(&["rollout.reward=ground_truth"], LAPTOP, 1);
+        assert_eq!(settle(&situation, &findings).data.suffix, suffix, "{right:?}");
+    }
+}
+
+#[test]
+fn the_limit_of_tokens_lies_far_above_the_longest_response() {
+    for (longest, set, limits) in [
+        (100, &[][..], [400, 1024]),
+        (384, &[], [1536, 1536]),
+        (600, &[], [2048, 2048]),
+        (100, &["rollout.max_new_tokens=500"], [500, 500]),
+    ] {
+        let instructions = vec![Answering { most_tokens: longest, ..answer("", 0.0, 5.0, 0.0) }];
+        let config = settle(&make_situation(set, LAPTOP, 1), &TrialFindings { instructions, ..Default::default() });
+        assert_eq!([config.rollout.max_new_tokens, config.eval_tokens()], limits);
+    }
 }
 
 #[test]
@@ -127,10 +159,14 @@ fn explicit_settings_win() {
 #[test]
 fn images_shrink_only_while_the_answers_stay() {
     let [one, four, all] = ImageSize::LADDERS[0];
-    let compare = |smaller, larger, with_smaller| SizeComparison { smaller, larger, with_smaller, with_own: 0.8 };
+    let compare = |smaller, larger, with_smaller: f64| {
+        let change = 0.8 - with_smaller;
+        let loss = quorum_votes::evaluate::Gain { change, interval: [change - 0.04, change + 0.04] };
+        SizeComparison { smaller, larger, rows: 32, changed: 8, with_own: 0.8, loss }
+    };
     for (sizes, expected) in [
         (vec![compare(one, four, 0.75)], (false, 0)),
-        (vec![SizeComparison { with_own: 0.1, ..compare(one, four, 0.02) }], (true, 4)),
+        (vec![SizeComparison { with_own: 0.1, ..compare(one, four, 0.72) }], (true, 4)),
         (vec![compare(one, four, 0.5), compare(four, all, 0.8)], (true, 4)),
         (vec![compare(one, four, 0.5), compare(four, all, 0.6)], (true, 0)),
     ] {

@@ -28,12 +28,18 @@ pub(super) fn differs(train: &Dataset, test: &Dataset) -> Option<String> {
         (false, true) => return Some(other("has images, data.train has none")),
         _ => {}
     }
-    let vocabulary: HashSet<String> = some(train, QUESTIONS).flat_map(|r| words(&r.question)).collect();
-    let test_words: Vec<String> = some(test, QUESTIONS).flat_map(|r| words(&r.question)).collect();
-    let shared =
-        test_words.iter().filter(|word| vocabulary.contains(*word)).count() as f64 / test_words.len().max(1) as f64;
+    let [train_words, test_words] =
+        [train, test].map(|data| Vec::from_iter(some(data, QUESTIONS).flat_map(|record| words(&record.question))));
+    // A few questions cannot have all the words of many, but the many have theirs.
+    let shared = measure_known(&test_words, &train_words).max(measure_known(&train_words, &test_words));
     (test_words.len() >= ENOUGH && shared < SHARED)
         .then(|| other(&format!("shares only {:.0} % of its words with data.train", 100.0 * shared)))
+}
+
+/// The share of the `words` that are among the `known` ones.
+fn measure_known(words: &[String], known: &[String]) -> f64 {
+    let known = HashSet::<_>::from_iter(known);
+    words.iter().filter(|word| known.contains(word)).count() as f64 / words.len().max(1) as f64
 }
 
 fn other(how: &str) -> String {

@@ -158,6 +158,23 @@ fn held_out_questions_are_held_out_and_of_the_same_kind() {
 }
 
 #[test]
+fn a_few_rows_of_the_tests_kind_are_no_other_kind() {
+    let mut case = usual();
+    let ask = |word: usize| {
+        let things = ["apples", "pencils", "marbles", "stickers", "coins", "buttons", "stamps", "shells"];
+        format!("How many {}?", things.map(|thing| format!("{thing}{}", "x".repeat(word))).join(" "))
+    };
+    for (row, question) in case.test.iter_mut().enumerate() {
+        question["question"] = ask(row).into();
+    }
+    for (row, question) in case.train.iter_mut().enumerate() {
+        question["question"] = format!("{} {row}", ask(0)).into();
+    }
+    let found = warnings(&case);
+    assert!(!found.iter().any(|warning| warning.contains("another kind")), "{found:?}");
+}
+
+#[test]
 fn diagrams_are_not_to_be_turned() {
     let tmp = tempfile::tempdir().unwrap();
     let path = tmp.path().join("triangle.png");

@@ -10,7 +10,6 @@ mod files;
 mod model;
 mod options;
 mod outcome;
-mod overlap;
 mod page;
 mod pairs;
 mod result;
@@ -120,8 +119,8 @@ pub(crate) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<
     quorum_output::print::show(&text)
 }
 
-/// Compares a finished run by the labels of the rows that its own test used, and stores the result as its outcome.
-pub(crate) fn measure_reading(run_dir: &Path, training: &RunOptions) -> anyhow::Result<()> {
+/// Compares a run's last good checkpoint by the labels of the rows that its own test used, and stores the result.
+pub(crate) fn measure_on_test(run_dir: &Path, training: &RunOptions) -> anyhow::Result<()> {
     let options = CompareOptions { run_dir: run_dir.to_owned(), by_labels: true, ..CompareOptions::default() };
     let (history, _) = crate::runs::stored::read_run(run_dir)?;
     let run = RunOptions { int8: false, ..training.without_settings() };

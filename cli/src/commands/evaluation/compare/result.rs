@@ -126,7 +126,10 @@ pub(super) fn conclude(run_dir: &Path, comparison: &Comparison, sample: &Sample)
 /// Names the step and the run in a finished sample's outcome.
 fn present_finished(run_dir: &Path, comparison: &Comparison, outcome: Outcome) -> anyhow::Result<Outcome> {
     Ok(match &comparison.checkpoint {
-        Some(weights) => read_findings(run_dir)?.present(weights.step, outcome),
+        Some(weights) => {
+            let findings = read_findings(run_dir)?;
+            findings.present(weights.step, findings.hold_against_bare(weights.step, outcome))
+        }
         None => outcome.in_run(run_dir),
     })
 }
@@ -180,7 +183,7 @@ fn save_result(run_dir: &Path, comparison: &Comparison, sample: &Sample) -> anyh
     Ok(look)
 }
 
-/// Brings the outcome and the check for forgetting up to date in a finished run's report.json.
+/// Brings the outcome, the step to export and the check for forgetting up to date in a finished run's report.json.
 fn refresh_report(run_dir: &Path) -> anyhow::Result<()> {
     if !run_dir.join(REPORT).is_file() {
         return Ok(());
@@ -188,6 +191,7 @@ fn refresh_report(run_dir: &Path) -> anyhow::Result<()> {
     let mut report: serde_json::Map<String, Value> = read_json(&run_dir.join(REPORT))?;
     let findings = read_findings(run_dir)?;
     report.insert("outcome".into(), json!(findings.conclude()));
+    report.insert("export_step".into(), json!(findings.find_export_step()));
     if let Some(forgetting) = findings.find_forgetting(findings.choose_main_step()) {
         report.insert("forgetting".into(), json!(forgetting));
     }

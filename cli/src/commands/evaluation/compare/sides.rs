@@ -5,7 +5,6 @@ use super::answers::{self, AskedQuestions};
 use super::candidate::Candidate;
 use super::cells::{ValidObjects, fill_in_objects};
 use super::options::CompareOptions;
-use super::overlap;
 use super::pairs::Comparison;
 use crate::answers::files::write_questions;
 use crate::answers::generate::generate_answers;
@@ -19,13 +18,13 @@ use crate::runs::runtime::run_interruptibly;
 use crate::runs::scratch::make_eval_config;
 use crate::runs::stored;
 use crate::runs::subrun::Subruns;
+use crate::runs::trained_rows::warn_of_overlap;
 use crate::show::stages::{self, Stage};
 use crate::voters::start_model;
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::config::EvalSection;
-use quorum_core::text::count;
 use quorum_data::{Dataset, Record};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::general::open_own_check;
@@ -108,7 +107,7 @@ impl Sides {
         let mut trained_on = HashSet::new();
         match &candidate {
             Candidate::PseudoLabels(labels) => records.retain(|record| labels.contains_key(&record.row)),
-            Candidate::Checkpoint(_) => trained_on = warn_of_overlap(&trained, &records),
+            Candidate::Checkpoint(_) => trained_on = warn_of_overlap(run_dir, &records),
         }
 
         let mut given = None;
@@ -369,21 +368,4 @@ fn select_cells(data: &Dataset, config: &RunConfig, by_labels: bool) -> anyhow::
         ensure!(!cells.is_empty(), "--by-labels: no field of {} has a label", config.data.train);
     }
     Ok(Some(cells))
-}
-
-/// Returns the rows of `records` that the run trained on, with a warning if there are any.
-fn warn_of_overlap(run: &RunConfig, records: &[Record]) -> HashSet<u64> {
-    let rows = overlap::find_trained_rows(run, records).unwrap_or_else(|error| {
-        notify(&format!("warning: cannot check whether these rows were trained on: {error}"));
-        HashSet::new()
-    });
-    if let Some(first) = rows.iter().min() {
-        notify(&format!(
-            "warning: the training data holds {} of {}, first row {first}; a gain on them need not carry over to new \
-             data",
-            rows.len(),
-            count(records.len() as u64, "held-out row")
-        ));
-    }
-    rows
 }

@@ -12,6 +12,7 @@ use crate::options::RunOptions;
 use crate::runs::digest::digest_text;
 use crate::runs::scratch::ScratchDir;
 use crate::runs::subrun::{Subruns, run_forwarding_signals};
+use crate::runs::trained_rows::warn_of_overlap;
 use crate::show::terminal_width;
 use crate::trial::short_answers;
 use anyhow::{Context, ensure};
@@ -79,6 +80,9 @@ pub(crate) fn run(run: &RunOptions, options: &EvalOptions) -> anyhow::Result<()>
         .transpose()
         .context("--to")?;
     let test = test_data(&config)?;
+    if let Some(run_dir) = &queried.run_dir {
+        warn_of_overlap(run_dir, test.records());
+    }
     let digests: HashMap<u64, String> = test.records().iter().map(|r| (r.row, digest_question(r))).collect();
     let mut other = load_other_evaluation(options, &config, &digests)?;
     let categories = options.by.as_deref().map(|column| read_categories(&config, column)).transpose()?;

@@ -173,7 +173,9 @@ fn read_endpoints(dir: &Path) -> anyhow::Result<Value> {
 }
 
 fn explain_missing_endpoints(dir: &Path) -> anyhow::Error {
-    if dir.join(REPORT).is_file() {
+    if let Err(pending) = crate::trial::pending::refuse(dir) {
+        pending
+    } else if dir.join(REPORT).is_file() {
         anyhow!(describe_finished_run(dir))
     } else if dir.join(LEDGER).is_file() {
         anyhow!(

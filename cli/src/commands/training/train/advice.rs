@@ -4,14 +4,13 @@ use crate::options::RunOptions;
 use crate::options::command_line::format_own_command;
 use quorum_cluster::logging::notify;
 use quorum_core::shell;
-use quorum_model::{Arithmetic, ModelConfig};
 use quorum_preflight::plan::Model;
 use quorum_preflight::plan::advice::{Advice, Recommendation};
 use quorum_preflight::plan::time::{Job, runs_on_cpus};
 use quorum_preflight::prepare::RunRequest;
 use quorum_store::upgrade::LOADER;
 use quorum_votes::inputs::RunInputs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub(super) fn suggest_better_recipe(options: &RunOptions, request: &RunRequest, inputs: &RunInputs) {
     let Some(advice) = find_advice(options, request, inputs) else { return };
@@ -25,15 +24,8 @@ pub(super) fn suggest_better_recipe(options: &RunOptions, request: &RunRequest, 
 
 fn find_advice(options: &RunOptions, request: &RunRequest, inputs: &RunInputs) -> Option<Advice> {
     let config = &inputs.config;
-    let json = std::fs::read(Path::new(&config.model.path).join("config.json")).ok()?;
-    let shapes = ModelConfig::from_json(&json).ok().filter(|model| model.family.arithmetic > Arithmetic::Library)?;
-    let model = Model::new(shapes, false);
-    let job = Job {
-        model: &model,
-        processor: inputs.processor()?,
-        train: inputs.train().input_rows(),
-        test_questions: inputs.questions().into(),
-    };
+    let model = Model::open_described(config)?;
+    let job = Job::new(&model, inputs)?;
 
     let has_engine_url = !options.engine_url.is_empty();
     let on_cpus = options.workers > 0 && runs_on_cpus(config, &options.devices(), has_engine_url);

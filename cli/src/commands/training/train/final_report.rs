@@ -2,12 +2,14 @@
 
 use crate::commands::evaluation::compare;
 use crate::general::forgetting;
+use crate::models::checkpoint::load_findings;
 use crate::options::RunOptions;
 use crate::show::{Report, Style, print, report, table};
 use crate::trial::prompt_effect;
 use quorum_cluster::logging;
 use quorum_cluster::member::StopSignals;
 use quorum_coordinator::run::Handle;
+use quorum_data::Dataset;
 use quorum_preflight::prepare::general::checks_at_end;
 use quorum_store::findings::answers::AnswerReader;
 use quorum_store::ledger::{Browser, Ledger, supervised_per_step};
@@ -45,8 +47,14 @@ async fn write_checked_report(
     let is_check_due = is_trained && checks_at_end(config) && forgetting::is_applicable(config);
     // A test gives no outcome if its gain lies in the format of a schema's objects.
     let is_reading_due = is_trained && report.eval.gain.is_some() && report.outcome.level == Level::NotMeasured;
-    let is_prompt_due = report.eval.before.is_some() && prompt_effect::is_due(dir.path(), &report.choices);
-    if !is_check_due && !is_reading_due && !is_prompt_due {
+    let has_labels = report.eval.before.is_some() && inputs.test().is_some_and(has_any_label);
+    let findings = load_findings(dir.path(), &Ledger::inspect(&dir.ledger())?)?;
+    let is_prompt_due = has_labels && prompt_effect::is_due(dir.path(), &findings);
+    // The last good checkpoint of a run that has harmed its model need not be one that was tested.
+    let is_untested = findings.find_good_step().is_some_and(|step| findings.awaits_test(step));
+    let is_test_due = has_labels && is_untested && !findings.is_judged_by_reward;
+    let is_comparison_due = is_reading_due || is_test_due;
+    if !is_check_due && !is_comparison_due && !is_prompt_due {
         return Ok(report);
     }
 
@@ -70,14 +78,14 @@ async fn write_checked_report(
         if is_prompt_due && let Err(error) = prompt_effect::measure(&request.run_dir, &config, &request.options) {
             logging::notify(&format!("warning: cannot measure the bare question: {error:#}"));
         }
-        if is_reading_due && let Err(error) = compare::measure_reading(&request.run_dir, &request.options) {
-            logging::notify(&format!("warning: cannot ask the start model field by field: {error:#}"));
+        if is_comparison_due && let Err(error) = compare::measure_on_test(&request.run_dir, &request.options) {
+            logging::notify(&format!("warning: cannot compare the models on the test: {error:#}"));
         }
         if is_check_due {
             request.check_or_warn();
         }
     };
-    let what = if is_reading_due || !is_check_due { "the comparison" } else { "the check for forgetting" };
+    let what = if is_comparison_due || !is_check_due { "the comparison" } else { "the check for forgetting" };
     let mut stop = StopSignals::watch()?;
     if let Some(run) = &live {
         run.show_final_check(Some(what)).await;
@@ -90,6 +98,10 @@ async fn write_checked_report(
         run.show_final_check(None).await;
     }
     write_report(inputs, dir)
+}
+
+fn has_any_label(test: &Dataset) -> bool {
+    test.records().iter().any(|record| record.answer.is_some())
 }
 
 /// Writes report.json and the per-question files from the ledger.
