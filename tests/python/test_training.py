@@ -4,6 +4,7 @@ import functools
 import json
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pandas as pd
 import pytest
@@ -102,6 +103,38 @@ def test_a_run_that_goes_on_has_the_functions_that_the_first_had():
     quorum.train(ROWS[:2], model="first", out="run")
     responses = read_responses()
     assert list(responses.reward) == list(responses.text.str.len()) != []
+
+
+def test_a_repeated_call_must_have_the_same_functions_and_arguments():
+    def define(source, sign):
+        names = {"RULE": SimpleNamespace(sign=sign), "sign": object(), "__name__": "__main__"}
+        exec(f"def score(completions, **kwargs):\n{source}", names)  # noqa: S102
+        return names["score"]
+
+    body = "    return [RULE.sign * len(str(one)) for one in completions]"
+    call = {"out": "run", "steps": 1, "learning_rate": 1e-4, **TASK}
+    first = quorum.train(ROWS, rewards=define(body, 1), **call)
+    assert quorum.train(ROWS, rewards=define(f"    # The same.\n{body}", 1), **call)["run_id"] == first["run_id"]
+    for changed, difference in [
+        ({"rewards": define(body, -1)}, "the reward score has changed"),
+        ({"rewards": define(body.replace("sign *", "sign -"), 1)}, "the reward score has changed"),
+        ({"learning_rate": None}, r"it lacks learning_rate, and its rewards are \[\], and the run's \['score'\]"),
+    ]:
+        with pytest.raises(quorum.QuorumError, match=difference):
+            quorum.train(ROWS, **(call | changed))
+
+
+def test_a_repeated_call_notices_an_edit_to_an_imported_module():
+    Path("weights.py").write_text("SIGN = 1\n")
+    Path("score.py").write_text(
+        "import weights\ndef score(completions, **_):\n    return [weights.SIGN * len(str(one)) for one in completions]\n"
+    )
+    call = {"out": "run", "steps": 1, "rewards": "score.py:score", **TASK}
+    first = quorum.train(ROWS, **call)
+    assert quorum.train(ROWS, **call)["run_id"] == first["run_id"]
+    Path("weights.py").write_text("SIGN = -1\n")
+    with pytest.raises(quorum.QuorumError, match=r"weights\.py has changed"):
+        quorum.train(ROWS, **call)
 
 
 def test_a_function_that_cannot_be_sent_is_refused_at_once():

@@ -8,9 +8,9 @@ import sys
 import tomllib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from types import CodeType
 from typing import Any
 
+from ._fingerprint import list_names
 from ._inputs import InputStore
 from ._process import QuorumError
 
@@ -30,12 +30,16 @@ except (AttributeError, TypeError, ValueError) as error:
 """
 
 
+def list_rewards(rewards: Rewards) -> list[Reward]:
+    return [rewards] if isinstance(rewards, str) or callable(rewards) else list(rewards)
+
+
 def save_rewards(store: InputStore, output: Path, rewards: Rewards, weights: Sequence[float] | None) -> list[str]:
     """Returns each reward as `--reward` takes it. The callables replace those of the last call for this `output`.
 
     Call this before the `store` saves the data, which the functions get as TRL would give it.
     """
-    listed = [rewards] if isinstance(rewards, str) or callable(rewards) else list(rewards)
+    listed = list_rewards(rewards)
     if weights is not None and len(weights) != len(listed):
         raise QuorumError(f"there are {len(listed)} rewards and {len(weights)} reward_weights; give one for each")
 
@@ -117,11 +121,6 @@ def list_helpers(function: Any) -> list[Any]:
     named = [function.__globals__.get(name) for name in list_names(code)]
     own = [one for one in named if inspect.isfunction(one) and one.__module__ == function.__module__]
     return own + [one for one in inspect.getclosurevars(function).nonlocals.values() if inspect.isfunction(one)]
-
-
-def list_names(code: CodeType) -> list[str]:
-    inner = [name for constant in code.co_consts if inspect.iscode(constant) for name in list_names(constant)]
-    return [*code.co_names, *inner]
 
 
 def read_own_source(function: Any) -> str:

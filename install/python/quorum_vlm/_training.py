@@ -24,6 +24,7 @@ from ._inputs import (
 )
 from ._options import Settings, format_options, format_settings
 from ._rewards import Rewards, inherits_only_functions, save_rewards
+from ._same_call import check_same_call
 from ._steps import StepFollower, read_steps
 
 # The exit statuses of a plan that has mistakes, and of a probe that finds training hopeless.
@@ -59,7 +60,7 @@ def train(
     flags: Sequence[str] = (),
     progress: bool = True,
 ) -> Any:
-    """Trains `model`, and returns the run's report. Repeating the call resumes the run in `out`.
+    """Trains `model`, and returns the run's report. Repeating the same call resumes the run in `out`.
 
     Args:
         data: The questions: a path, a list of rows, a data frame, or a data set of Hugging Face's `datasets`.
@@ -81,6 +82,26 @@ def train(
     library = import_library(data) if as_frame else None
     run = Path(out).expanduser()
     store = InputStore.beside(run)
+    optional = {
+        "test": test,
+        "reward_weights": reward_weights,
+        "learning_rate": learning_rate,
+        "epochs": epochs,
+        "steps": steps,
+        "seed": seed,
+        "recipe": recipe,
+        "question": question,
+        "short_answers": short_answers or None,
+        "choices": choices,
+        "schema": schema,
+        "locale": locale,
+        "voters": None if isinstance(voters, tuple | list) and not voters else voters,
+        "known_labels": None if isinstance(known_labels, tuple | list) and not known_labels else known_labels,
+        "int8": int8 or None,
+    }
+    given = [name for name, value in optional.items() if value is not None]
+    given += [setting.partition("=")[0] for setting in format_settings(settings)]
+    check_same_call(store, run, given, rewards)
     schema_file = store.save_schema(schema)
     reward = save_rewards(store, run, rewards, reward_weights)
     if not reward and not recipe and not voters:
