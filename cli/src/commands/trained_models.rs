@@ -126,6 +126,10 @@ fn inherit(parent: &Path, dir: &Path, options: &mut RunOptions) -> anyhow::Resul
     if has("rollout.reward_functions") {
         // The user may have edited the functions' files since.
         RewardCode::inherit(parent, dir).context("cannot copy the reward functions")?;
+        for file in RewardCode::in_run(dir).list_changed().iter().filter(|file| file.exists()) {
+            let file = file.display();
+            notify(&format!("warning: this run uses that run's copy of {file}; for today's version, give --reward"));
+        }
     }
     if !settings.is_empty() {
         notify(&format!("unless you give others, this run takes from that one: {}", parts.join(", ")));

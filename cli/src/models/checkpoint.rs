@@ -113,7 +113,7 @@ pub(crate) fn refuse_ruined_run(run: &Path, history: &History, findings: &Findin
     let harm = findings.find_harm().map_or("the harm", |harm| harm.sign);
     ensure!(
         good > 0,
-        "run {} has no checkpoint from before {harm}; keep the start model, or insist with --step last",
+        "no checkpoint of run {} is known to be from before {harm}; keep the start model, or insist with --step last",
         shell::path(run)
     );
     notify(&format!("note: this takes step {good}, the last checkpoint from before {harm}; --step chooses another"));

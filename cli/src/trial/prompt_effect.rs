@@ -25,22 +25,46 @@ pub(crate) fn is_due(run_dir: &Path, findings: &Findings) -> bool {
     findings.can_compare_with_bare() && prompt_effect::find(run_dir).is_none_or(|effect| effect.bare_scores.is_empty())
 }
 
+/// Measures it on the run's own test.
 pub(crate) fn measure(run_dir: &Path, run: &RunConfig, options: &RunOptions) -> anyhow::Result<()> {
-    let prompted = read_start_evaluation(run_dir)?;
+    compare_with_bare(run_dir, run, options, &read_start_evaluation(run_dir)?)
+}
+
+/// For a run without a test. `asked` holds its settings, with other labelled rows as `data.train`.
+pub(crate) fn measure_on_rows(run_dir: &Path, asked: &RunConfig, options: &RunOptions) -> anyhow::Result<()> {
+    let dir = std::path::absolute(run_dir.join(WORK))?.join("prompted");
+    let mut config = make_eval_config(asked, &dir);
+    config.data.test.clone_from(&asked.data.train);
+    config.eval.questions = 0;
+    config.eval.samples = 1;
+    compare_with_bare(run_dir, &config, options, &evaluate(&config, options)?)
+}
+
+fn compare_with_bare(
+    run_dir: &Path,
+    run: &RunConfig,
+    options: &RunOptions,
+    prompted: &Evaluation,
+) -> anyhow::Result<()> {
     let work = std::path::absolute(run_dir.join(WORK))?;
     notify("the start model answers the bare questions, to show what the prompt alone gains");
-    let dir = work.join("run");
-    let config = make_bare_config(run, &dir);
-    run_visibly(&mut Subruns::new(options, None).sample(&config, SampleOnly::Evaluation)?)?;
-    let bare = read_start_evaluation(&dir)?;
-    prompt_effect::save(run_dir, PromptEffect::measure(&bare, &prompted).context("no row was answered")?)?;
+    let bare = evaluate(&make_bare_config(run, &work.join("run")), options)?;
+    prompt_effect::save(run_dir, PromptEffect::measure(&bare, prompted).context("no row was answered")?)?;
     remove_work(&work);
     Ok(())
+}
+
+fn evaluate(config: &RunConfig, options: &RunOptions) -> anyhow::Result<Evaluation> {
+    run_visibly(&mut Subruns::new(options, None).sample(config, SampleOnly::Evaluation)?)?;
+    read_start_evaluation(config.run.dir.as_ref())
 }
 
 fn make_bare_config(run: &RunConfig, dir: &Path) -> RunConfig {
     let mut config = make_eval_config(run, dir);
     config.data.suffix.clear();
+    if run.data.has_instruction_in_template() {
+        config.data.template = "{question}".into();
+    }
     config.model.int8 = false;
     config.view.rotate_options = false;
     config.eval.samples = 1;

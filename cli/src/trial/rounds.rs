@@ -82,7 +82,9 @@ impl<'a> Trial<'a> {
         config.rollout.max_new_tokens = self.situation.find_highest_limit().unwrap_or(config.rollout.max_new_tokens);
         self.limit_rambling(&mut config);
         let rows = count(self.records.len() as u64, "row");
-        if self.situation.has_own_prompt() {
+        // Prompts that ask for a format of their own have lost the instruction already.
+        let may_drop_instruction = self.situation.asks_for_box_by_default() && !config.data.suffix.is_empty();
+        if self.situation.has_own_prompt() && !may_drop_instruction {
             notify(&format!("trial: how the model answers your prompt, on {rows}"));
             let replies = self.asker.ask(&config, &self.records, SampleOnly::Greedy)?;
             let tried = TriedSuffix { suffix: config.data.suffix.clone(), replies };
@@ -93,7 +95,8 @@ impl<'a> Trial<'a> {
         notify(&format!("trial: the bare question and reasoning, on {rows}"));
         let mut tried = self.ask_with_suffixes(&config, &["", REASONING])?;
         self.findings.instructions = compare_suffixes(&tried, &self.rows, &config.vote);
-        if keeps_boxes(&self.findings.instructions).is_none() || self.situation.trains_on_labels() {
+        let may_be_brief = keeps_boxes(&self.findings.instructions).is_none() || self.situation.trains_on_labels();
+        if may_be_brief && !may_drop_instruction {
             let mut suffixes = Vec::from(BRIEF_INSTRUCTIONS);
             suffixes.extend(self.situation.survey.is_multiple_choice.then_some(LETTER_INSTRUCTION));
             notify(&format!("trial: {} brief instructions", suffixes.len()));

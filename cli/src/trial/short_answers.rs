@@ -54,6 +54,9 @@ pub(crate) fn adapt(
     let unboxed = replies.iter().filter(is_short_and_unboxed).count();
     let tried = TriedSuffix { suffix: String::new(), replies };
     if 2 * unboxed <= records.len() || tried.describe(&config.vote).boxed > 0.0 {
+        notify(
+            "note: each question gets Quorum's instruction to reason and box the answer; --set data.suffix= adds none",
+        );
         return Ok(config);
     }
     notify("note: the model answers in a few words and without a box, so this uses --short-answers");

@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// What other trainers' data sets keep about a row, beside its content.
-const BOOKKEEPING: [&str; 7] = ["ability", "data_source", "id", "idx", "index", "split", "style"];
+const BOOKKEEPING: [&str; 7] = ["ability", "data_source", "id", "idx", "index", "split", "reward_model.style"];
 /// The roles of a chat's turns that hold its responses.
 const RESPONDERS: [&str; 3] = ["assistant", "gpt", "model"];
 
@@ -23,11 +23,16 @@ impl RunInputs {
         }
         let rows = ScoredRows::for_training(self);
         let mut open = BTreeSet::new();
+        let mut image_folders = BTreeSet::new();
         for record in self.train().records() {
             let Value::Object(columns) = rows.read_without_labels(record.row) else { continue };
             for (name, value) in &columns {
                 if !is_model_input(name, value, record, &self.config.data) {
                     collect_open(name, value, &mut open);
+                } else if let Some(folder) = find_image_folder(name, value, &self.config.data) {
+                    // Images are often sorted into a folder for each class.
+                    image_folders.insert(folder.to_owned());
+                    open.extend((image_folders.len() > 1).then(|| name.clone()));
                 }
             }
         }
@@ -46,6 +51,13 @@ fn is_model_input(name: &str, value: &Value, record: &Record, data: &DataSection
     is_question || are_options || lists_name(&data.image_column) || lists_name(&data.id_column)
 }
 
+/// The folder of a row's first image, if this column gives that as a path.
+fn find_image_folder<'a>(name: &str, value: &'a Value, data: &DataSection) -> Option<&'a str> {
+    let path = value.as_str().or(value[0].as_str()).filter(|path| !path.starts_with("data:"))?;
+    let (folder, file) = path.rsplit_once('/')?;
+    (data.image_column.split('|').any(|column| column == name) && file.contains('.')).then_some(folder)
+}
+
 /// A turn whose text has been taken out as the label is none.
 fn is_response(turn: &Value) -> bool {
     let has_role = |key| turn[key].as_str().is_some_and(|role| RESPONDERS.contains(&role));
@@ -62,7 +74,7 @@ fn collect_open(path: &str, value: &Value, open: &mut BTreeSet<String>) {
                 collect_open(&format!("{path}.{name}"), value, open);
             }
         }
-        _ if BOOKKEEPING.contains(&name) => {}
+        _ if BOOKKEEPING.contains(&name) || BOOKKEEPING.contains(&path) => {}
         _ => drop(open.insert(path.to_owned())),
     }
 }

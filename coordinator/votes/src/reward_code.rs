@@ -15,7 +15,11 @@ pub struct RewardCode(PathBuf);
 
 impl RewardCode {
     pub fn from_config(config: &RunConfig) -> Self {
-        Self(Path::new(&config.run.dir).join(FOLDER))
+        Self::in_run(config.run.dir.as_ref())
+    }
+
+    pub fn in_run(run_dir: &Path) -> Self {
+        Self(run_dir.join(FOLDER))
     }
 
     /// Gives a new run the copies of an earlier one, unless its functions have failed.
@@ -23,7 +27,7 @@ impl RewardCode {
     /// # Errors
     /// A file cannot be copied.
     pub fn inherit(earlier_dir: &Path, run_dir: &Path) -> std::io::Result<()> {
-        let earlier = Self(earlier_dir.join(FOLDER));
+        let earlier = Self::in_run(earlier_dir);
         if earlier.has_failed() {
             return Ok(());
         }
@@ -37,7 +41,7 @@ impl RewardCode {
 
     /// The beginning of a digest of all source files that the run in `run_dir` keeps, whatever their folders were.
     pub fn identify(run_dir: &Path) -> Option<String> {
-        let code = Self(run_dir.join(FOLDER));
+        let code = Self::in_run(run_dir);
         let mut digests = Vec::new();
         for file in code.list_copies() {
             let mut hasher = blake3::Hasher::new();

@@ -20,7 +20,8 @@ impl NoSignal {
         }
         let explained = explain_missing_answers(steps, config).or_else(|| explain_votes(steps, config));
         Some(explained.unwrap_or_else(|| {
-            let cause = if config.imitates() { "no row had a pseudo-label" } else { describe_equal_rewards(steps) };
+            let cause =
+                if config.imitates() { "no row had a pseudo-label".into() } else { describe_equal_rewards(steps) };
             Self::new(cause, advice::no_signal(config).1)
         }))
     }
@@ -30,12 +31,18 @@ impl NoSignal {
     }
 }
 
-fn are_rewards_zero(steps: &[Point]) -> bool {
-    steps.iter().all(|step| step.reward == Some(0.0))
+/// The reward that every response got. A step that has not recorded its deviation shows that only for 0.
+fn find_only_reward(steps: &[Point]) -> Option<f64> {
+    let first = steps.first()?.reward?;
+    let is_alike = |step: &Point| step.reward == Some(first) && (first == 0.0 || step.reward_std == Some(0.0));
+    steps.iter().all(is_alike).then_some(first)
 }
 
-fn describe_equal_rewards(steps: &[Point]) -> &'static str {
-    if are_rewards_zero(steps) { "every reward was 0" } else { "the rewards within each group were equal" }
+fn describe_equal_rewards(steps: &[Point]) -> String {
+    match find_only_reward(steps) {
+        Some(reward) => format!("every reward was {}", reward as f32),
+        None => "the rewards within each group were equal".into(),
+    }
 }
 
 fn explain_missing_answers(steps: &[Point], config: &RunConfig) -> Option<NoSignal> {
@@ -76,7 +83,8 @@ fn explain_votes(steps: &[Point], config: &RunConfig) -> Option<NoSignal> {
     );
     let unanimous = unanimous.filter(|_| !config.imitates());
     if !config.gates() {
-        return unanimous.filter(|_| !are_rewards_zero(steps));
+        // Full marks everywhere mean that the questions are too easy. Any other constant points to the reward.
+        return unanimous.filter(|_| find_only_reward(steps).is_none_or(|reward| reward == 1.0));
     }
     let more_votes = if config.teacher.votes() { "more teacher.samples" } else { "a larger rollout.group_size" };
     unanimous

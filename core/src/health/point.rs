@@ -58,6 +58,8 @@ pub struct Point {
     pub mismatched: Option<f64>,
     /// The mean reward.
     pub reward: Option<f64>,
+    /// The standard deviation of the responses' rewards.
+    pub reward_std: Option<f64>,
     /// The version that the step rolled back to, if it was a rollback.
     pub rollback_to: Option<u64>,
     /// With a schema, the share of responses that have a fitting value for every field.
@@ -100,6 +102,7 @@ impl Point {
             mismatch: get("mismatch_nats"),
             mismatched: get("groups_mismatched"),
             reward: get("reward_mean"),
+            reward_std: get("reward_std"),
             rollback_to: get("rollback_to").map(|version| version as u64),
             valid: get("valid_ratio"),
         }

@@ -1,15 +1,15 @@
-//! Whether the mean reward has fallen from its best stretch of steps. A reward has no known scale, so the steps' own
-//! variation says what chance explains.
+//! Whether the mean reward has fallen from its best stretch of steps. A reward has no known scale or zero. The
+//! steps' own variation says what chance explains, and the responses' variation says what is large.
 
 use super::point::{Point, mean};
 use super::sentinel::FEW;
 use super::trend::SLOWER;
 use super::{Level, Reasons, ends, level, window};
 
-/// The shares of the earlier reward whose loss is worth watching, and is a collapse.
+/// The shares of the earlier reward, or of its range if that is less, whose loss is worth watching, and is a collapse.
 const WATCHED_SHARE: f64 = 0.25;
 const COLLAPSED_SHARE: f64 = 0.5;
-/// A rare reward can stay away for many steps without any harm.
+/// A share of the range. A rare reward can stay away for many steps without any harm.
 const LEAST_FALL: f64 = 0.1;
 /// The rule is tried after every step, so two standard errors would often be reached by chance.
 const STANDARD_ERRORS: f64 = 3.0;
@@ -23,6 +23,7 @@ const MEAN_DISTANCE: f64 = 1.13;
 pub struct RewardFall {
     start: f64,
     now: f64,
+    range: f64,
     /// The most steps after which the model still got about the earlier reward.
     pub sound_steps: u64,
 }
@@ -33,10 +34,11 @@ impl RewardFall {
         let (_, tail) = ends(points, steps)?;
         let now = mean(tail, |point| point.reward)?;
         let standard_error = estimate_deviation(points)? * (2.0 / steps as f64).sqrt();
+        let range = estimate_range(points);
         let measure_if_higher = |(at, stretch): (usize, &[Point])| {
             let start = mean(stretch, |point| point.reward)?;
             let errors = if at == 0 { STANDARD_ERRORS } else { STANDARD_ERRORS_FROM_BEST };
-            let least = LEAST_FALL.max(errors * standard_error).max(WATCHED_SHARE * start.abs());
+            let least = (LEAST_FALL * range).max(errors * standard_error).max(WATCHED_SHARE * start.abs().min(range));
             (start - now >= least).then_some(start)
         };
         let start = points.windows(steps).enumerate().filter_map(measure_if_higher).max_by(f64::total_cmp)?;
@@ -44,12 +46,19 @@ impl RewardFall {
         let limit = start - (start - now) / 10.0;
         let is_sound = |following: &[Point]| mean(following, |point| point.reward).is_some_and(|mean| mean >= limit);
         let sound_steps = points.windows(FEW).rposition(is_sound).unwrap_or(0) as u64;
-        Some(Self { start, now, sound_steps })
+        Some(Self { start, now, range, sound_steps })
     }
 
     pub fn is_collapse(&self) -> bool {
-        self.start - self.now >= COLLAPSED_SHARE * self.start.abs()
+        self.start - self.now >= COLLAPSED_SHARE * self.start.abs().min(self.range)
     }
+}
+
+/// The distance between a bad and a good response's reward. A step that has both in equal parts deviates by half of it.
+/// It is taken for 1 if no step shows it.
+fn estimate_range(points: &[Point]) -> f64 {
+    let deviations = points.iter().filter_map(|point| point.reward_std).filter(|&deviation| deviation > 0.0);
+    deviations.max_by(f64::total_cmp).map_or(1.0, |deviation| 2.0 * deviation)
 }
 
 /// The standard deviation of a step's reward. Neighbouring steps show it whatever the trend.
@@ -73,6 +82,23 @@ mod tests {
         let rewards = stretches.iter().flat_map(|&(rewards, times)| rewards.repeat(times));
         let to_point = |reward| Point { reward: Some(reward), groups: Some(8.0), ..Point::default() };
         RewardFall::find(&Vec::from_iter(rewards.map(to_point)))
+    }
+
+    #[test]
+    fn neither_a_weight_nor_an_offset_hides_a_fall() {
+        for [weight, offset] in [[1.0, 0.0], [0.01, 0.0], [1.0, 2.0], [50.0, -100.0]] {
+            let find_fall = |later: f64| {
+                let to_point = |accuracy: f64| Point {
+                    reward: Some(weight * accuracy + offset),
+                    reward_std: Some(weight * (accuracy * (1.0 - accuracy)).sqrt()),
+                    groups: Some(8.0),
+                    ..Point::default()
+                };
+                RewardFall::find(&Vec::from_iter([0.9; 10].into_iter().chain([later; 10]).map(to_point)))
+            };
+            let verdicts = [0.85, 0.55, 0.2].map(|later| find_fall(later).map(|fall| fall.is_collapse()));
+            assert_eq!(verdicts, [None, Some(false), Some(true)], "{weight} {offset}");
+        }
     }
 
     #[test]

@@ -2,15 +2,17 @@
 //! The terminal, the dashboard, both reports and the model card all take their outcome from here.
 
 pub mod answers;
+mod harm;
+
+pub use harm::Harm;
 
 use crate::ledger::{History, Recovery, TRAINED_TEST_ROWS};
 use crate::rundir::compared::Comparisons;
 use crate::rundir::forgetting::find_forgetting;
 use crate::rundir::{list_saved_steps, prompt_effect};
 use quorum_core::RunConfig;
-use quorum_core::config::DataSection;
 use quorum_core::drift::Drift;
-use quorum_core::health::{NoSignal, Point, RewardFall};
+use quorum_core::health::{NoSignal, Point};
 use quorum_votes::evaluate::{Evaluation, Gain, Gains};
 use quorum_votes::forgetting::Forgetting;
 use quorum_votes::outcome::{KEEP_START_MODEL, Level, Outcome, TestRows};
@@ -39,15 +41,6 @@ pub struct Findings {
     pub drift: Option<Drift>,
     /// If the sentinel stopped the run: the checkpoint that it named, or 0 for the start model.
     named_by_sentinel: Option<u64>,
-}
-
-/// A sign that training has harmed the model.
-#[derive(Debug, Clone, Copy)]
-pub struct Harm {
-    /// Completes the words "from before".
-    pub sign: &'static str,
-    /// The newest checkpoint from before it, or 0 for the start model.
-    pub good_step: u64,
 }
 
 impl Findings {
@@ -90,26 +83,6 @@ impl Findings {
         self.saved_steps.iter().copied().filter(has_gained).chain([before_harm]).max()
     }
 
-    /// The sign that training has harmed the newest checkpoint, if there is one.
-    pub fn find_harm(&self) -> Option<Harm> {
-        // Weaker signs than an alarm or a clear drift give way to a test.
-        let is_untested = !self.gains.contains_key(&self.newest_checkpoint?);
-        let drift = self.drift.as_ref();
-        if let Some(good_step) = self.named_by_sentinel {
-            let sign = if drift.is_some_and(Drift::has_begun) { "the drift" } else { "the sentinel's alarm" };
-            return Some(Harm { sign, good_step });
-        }
-        let has_drifted = |drift: &Drift| drift.checks.iter().any(|check| check.has_drifted());
-        if let Some(drift) = drift.filter(|drift| has_drifted(drift) || (drift.has_begun() && is_untested)) {
-            return Some(Harm { sign: "the drift", good_step: drift.good_step });
-        }
-
-        let heeds_reward = is_untested && !self.config.objective.distils();
-        let fall = RewardFall::find(&self.points).filter(|fall| heeds_reward && fall.is_collapse())?;
-        let good_step = self.saved_steps.iter().copied().filter(|&step| step <= fall.sound_steps).max().unwrap_or(0);
-        Some(Harm { sign: "the collapse of its reward", good_step })
-    }
-
     /// The run's drift, if it has drifted and no test overrules that.
     pub fn find_standing_drift(&self) -> Option<&Drift> {
         self.drift.as_ref().filter(|drift| drift.has_drifted() && self.find_good_step() <= Some(drift.good_step))
@@ -128,13 +101,11 @@ impl Findings {
 
     /// Whether the run's prompt has an instruction, and its test can say if the bare question would be better.
     pub fn can_compare_with_bare(&self) -> bool {
-        let data = &self.config.data;
-        self.is_start_tested && self.has_readable_prompt() && !data.suffix.is_empty() && data.schema.is_empty()
+        self.is_start_tested && self.has_readable_prompt() && self.config.data.has_instruction()
     }
 
-    /// The user's own instruction may ask for a format that only their functions read.
     fn has_readable_prompt(&self) -> bool {
-        !self.is_judged_by_reward || self.config.data.suffix == DataSection::default().suffix
+        !self.is_judged_by_reward || !self.config.data.has_own_instruction()
     }
 
     /// The step that a plain export takes, or 0 if it takes none. `None` if the run has no checkpoint yet.
@@ -207,6 +178,11 @@ impl Findings {
             self.awaits_test(step).then(|| format!("test this model with {}", self.name_test_command()))
         } else if level == Level::Improved && self.saved_steps.contains(&step) {
             Some(format!("export this model with quorum export RUN_DIR --step {step} --to DIR"))
+        } else if let Some(Harm { sign, .. }) = self.find_harm().filter(|_| good == 0 && level == Level::NotMeasured) {
+            Some(format!(
+                "keep the start model, since no checkpoint is known to be from before {sign}; or measure this one with \
+                 quorum compare RUN_DIR --data HELD_OUT"
+            ))
         } else if !self.is_worth_using(good) {
             Some(KEEP_START_MODEL.into())
         } else {

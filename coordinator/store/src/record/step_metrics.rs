@@ -16,7 +16,7 @@ use quorum_votes::reward_program::REWARD_BY_PART;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 49] = [
+pub const METRICS: [&str; 50] = [
     "agreement_mean",
     "answered_ratio",
     "blank_questions_ratio",
@@ -54,6 +54,7 @@ pub const METRICS: [&str; 49] = [
     "response_accuracy",
     "response_length_mean",
     "reward_mean",
+    "reward_std",
     "rewards_lowered",
     "rollback_to",
     "samples",
@@ -135,7 +136,10 @@ pub fn measure_groups(groups: &[Group], from: Responses) -> BTreeMap<String, f64
     let mut put = |name: &str, value: f64| {
         m.insert(name.to_owned(), value);
     };
-    put("reward_mean", mean(sum(&|g| g.rewards.iter().map(|r| f64::from(*r)).sum()), responses));
+    let reward_mean = mean(sum(&|g| g.rewards.iter().map(|r| f64::from(*r)).sum()), responses);
+    put("reward_mean", reward_mean);
+    let squared_deviations = sum(&|g| g.rewards.iter().map(|r| (f64::from(*r) - reward_mean).powi(2)).sum());
+    put("reward_std", mean(squared_deviations, responses).sqrt());
     put("response_length_mean", mean(tokens, responses));
     let truncated = sum(&|g| f64::from(g.count_truncated()));
     put("truncated_ratio", mean(truncated, responses));

@@ -130,6 +130,23 @@ pub struct DataSection {
 }
 
 impl DataSection {
+    /// Whether the prompt adds to each question a text that could be left out.
+    pub fn has_instruction(&self) -> bool {
+        self.schema.is_empty() && (!self.suffix.is_empty() || self.has_instruction_in_template())
+    }
+
+    /// Whether that text is the user's, who may ask for a format that only their reward functions read.
+    pub fn has_own_instruction(&self) -> bool {
+        self.suffix != Self::default().suffix || self.has_instruction_in_template()
+    }
+
+    /// Whether the template only puts fixed words around the question. One that shows other columns is needed.
+    pub fn has_instruction_in_template(&self) -> bool {
+        let around = self.template.replace("{question}", "").replace("<image>", "");
+        let names_column = around.split('{').skip(1).any(|rest| rest.starts_with(char::is_alphabetic));
+        self.template.contains("{question}") && around.contains(char::is_alphabetic) && !names_column
+    }
+
     /// The name under which each of `choices` is taught.
     pub fn taught_names(&self) -> Vec<String> {
         self.choices.iter().filter_map(|listed| names::spoken(listed).into_iter().next()).collect()

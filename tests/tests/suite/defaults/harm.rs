@@ -79,6 +79,47 @@ fn a_prompt_that_ruins_the_model_is_not_exported() {
 }
 
 #[test]
+fn an_instruction_in_a_template_is_held_against_the_bare_question_with_a_test_or_by_compare() {
+    let lab = Lab::new();
+    lab.write_digits();
+    let prompt = "--question {question}_Answer_briefly. --set data.suffix= --reward ground_truth --learning-rate 1e-5";
+    let line = format!("train @labelled.jsonl {MODEL} {FULL} {prompt} --steps 1 {PORTS}");
+    lab.run(&format!("{line} --test @test.jsonl --out @tested")).expect(0, "with the bare question");
+    lab.run(&format!("{line} --out @compared")).expect(0, "");
+    lab.run("compare @compared --data @test.jsonl --by-labels").expect(0, "worse: after step 1");
+    for run in ["tested", "compared"] {
+        lab.run(&format!("export @{run} --to @model")).expect(1, "with the bare question");
+    }
+}
+
+#[test]
+fn a_reward_function_gets_no_instruction_if_the_model_boxes_its_answers_already() {
+    let lab = Lab::new();
+    lab.write_digits();
+    let line = format!("train @rows.jsonl {MODEL} --reward @brief.py:brief --steps 1 --out @run {PORTS}");
+    lab.run(&line).expect(0, "prompt: the bare question");
+    assert_eq!(lab.read_settings("run").data.suffix, "");
+
+    fs::write(lab.at("brief.py"), BRIEF.replace("100", "7")).unwrap();
+    let child = format!("train @rows.jsonl --model @run/checkpoints/step-000001 --steps 1 --out @child {PORTS}");
+    lab.run(&child).expect(0, "uses that run's copy of");
+}
+
+#[test]
+fn a_decline_that_stops_no_run_still_holds_the_export_back() {
+    let lab = Lab::new();
+    lab.write_digits();
+    for (run, method) in [
+        ("short", "--learning-rate 1e-1 --steps 4"),
+        ("shrunk", "--reward @brief.py:brief --learning-rate 3e-2 --steps 16"),
+    ] {
+        lab.run(&format!("train @rows.jsonl {MODEL} {FULL} --set data.suffix= {method} --out @{run} {PORTS}"));
+        assert!(lab.measure_accuracy(&format!("@{run} --step last")) < 0.5, "{run}");
+        lab.run(&format!("export @{run} --to @model")).expect(1, "is known to be from before");
+    }
+}
+
+#[test]
 fn accuracy_overrules_a_reward_that_ruins_it() {
     let lab = Lab::new();
     lab.write_digits();
@@ -96,9 +137,9 @@ fn a_collapse_of_the_reward_stops_a_run_with_labels_and_no_export_comes_from_aft
     let ruinous = "--reward ground_truth --set data.suffix= --learning-rate 2e-2 --set optim.warmup_steps=8";
     let line = format!("train @labelled.jsonl {MODEL} {FULL} {ruinous} --steps 20 {PORTS}");
     lab.run(&format!("{line} --out @run")).expect(3, "the sentinel ended the run");
-    lab.run("export @run --to @model").expect(1, "has no checkpoint from before the sentinel's alarm");
+    lab.run("export @run --to @model").expect(1, "is known to be from before the sentinel's alarm");
     lab.run(&format!("{line} --out @overruled --set sentinel.on_trip=note")).expect(0, "");
-    lab.run("export @overruled --to @model").expect(1, "has no checkpoint from before the collapse of its reward");
+    lab.run("export @overruled --to @model").expect(1, "is known to be from before the fall of its reward");
 }
 
 #[test]
@@ -151,9 +192,7 @@ fn no_plain_export_is_clearly_worse_and_no_headline_contradicts_its_table() {
             assert_eq!(level == "worse", high.as_f64().unwrap() < 0.0, "{line}: {report}");
             assert_eq!(level == "improved", low.as_f64().unwrap() > 0.0, "{line}: {report}");
         }
-        // Without a test, nothing shows the harm of a function whose reward does not fall.
-        let can_be_known = has_test || !reward.contains("brief");
-        if lab.run(&format!("export @{run} --to @model{case}")).status == Some(0) && can_be_known {
+        if lab.run(&format!("export @{run} --to @model{case}")).status == Some(0) {
             exports += 1;
             let accuracy = lab.measure_accuracy(&format!("--model @model{case}"));
             assert!(accuracy > start - CLEAR_LOSS, "{line}: from {start} to {accuracy}");
@@ -177,4 +216,20 @@ fn a_run_claims_to_use_no_label_only_if_no_other_column_may_hold_one() {
         lab.run(&format!("export @{data} --step last --to @{data}-model")).expect(0, "");
         assert_eq!(lab.read(&format!("{data}-model/README.md")).contains("- label-free"), is_free);
     }
+}
+
+#[test]
+fn folders_of_classes_may_give_the_label_away() {
+    let lab = Lab::new();
+    lab.write_digits();
+    let mut lines = String::new();
+    for (row, class) in ["odd", "even"].into_iter().cycle().take(8).enumerate() {
+        fs::create_dir_all(lab.at(class)).unwrap();
+        fs::copy(lab.at(&format!("{row}.png")), lab.at(&format!("{class}/{row}.png"))).unwrap();
+        lines += &format!("{}\n", json!({"question": "Odd or even?", "image": format!("{class}/{row}.png")}));
+    }
+    fs::write(lab.at("sorted.jsonl"), lines).unwrap();
+    let method = "--reward @brief.py:brief --set rollout.ground_truth=majority --set data.suffix= --steps 1";
+    let line = format!("train @sorted.jsonl {MODEL} {FULL} {method} --out @run {PORTS}");
+    assert!(!lab.run(&line).expect(0, "can also read image").contains("no label is used"));
 }

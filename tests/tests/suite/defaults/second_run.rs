@@ -154,7 +154,8 @@ fn a_run_goes_on_from_another_and_its_card_names_both() {
     assert!(!lab.at("run/start-model").exists());
     // This prompt confuses the model so much that a trial of the vote would decline.
     let limit = lab.read_settings("first").rollout.max_new_tokens;
-    let by_own_vote = format!("--set teacher.samples=0 --set rollout.max_new_tokens={limit}");
+    let by_own_vote =
+        format!("--set teacher.samples=0 --set rollout.max_new_tokens={limit} --set eval.max_new_tokens=0");
     let line = format!(
         "train @more.jsonl --model @first --out @run --epochs 1 --learning-rate 2e-3 --continue {PORTS} {by_own_vote}"
     );

@@ -35,7 +35,7 @@ fn a_run_without_a_good_checkpoint_is_refused_unless_a_step_is_named() {
     for command in
         ["export @run --to @model", "ask @run Why?", "answer @run --data assets/data/test.parquet --to @a.csv"]
     {
-        lab.run(command).expect(1, "no checkpoint from before the drift");
+        lab.run(command).expect(1, "is known to be from before the drift");
     }
     assert!(!lab.at("model").exists());
     lab.run("export @run --step last --to @model").expect(0, "drifted");

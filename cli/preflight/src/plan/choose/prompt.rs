@@ -37,7 +37,8 @@ pub fn keeps_boxes(tried: &[Answering]) -> Option<&Answering> {
 pub fn choose_instruction<'a>(situation: &Situation, findings: &'a TrialFindings) -> Option<&'a Answering> {
     let tried = &findings.instructions;
     if situation.has_own_prompt() {
-        return tried.first();
+        // A reward program gets its box from the bare question if it can, and else from the instruction.
+        return keeps_boxes(tried).or(tried.last());
     }
     let bare = find(tried, "")?;
     let by_form = keeps_boxes(tried).or_else(|| find_brief_instruction(tried));
@@ -60,7 +61,7 @@ fn find_brief_instruction(tried: &[Answering]) -> Option<&Answering> {
 pub(super) fn decide(situation: &Situation, findings: &TrialFindings, chosen: &Answering) -> (String, Vec<String>) {
     let mut settings = Vec::new();
     let mut reason = "yours, as it is".to_owned();
-    if !situation.has_own_prompt() {
+    if findings.instructions.len() > 1 || !situation.has_own_prompt() {
         settings.push(format!("data.suffix={}", toml::Value::from(chosen.suffix.as_str())));
         reason = explain_instruction(findings, chosen);
     }
@@ -74,13 +75,16 @@ pub(super) fn decide(situation: &Situation, findings: &TrialFindings, chosen: &A
             reason += "; the whole response is read as the answer";
         }
     }
+    let mut limit = u64::from(situation.config.rollout.max_new_tokens);
     if let Some(highest) = situation.find_highest_limit().map(u64::from) {
         let guard = FEWEST_TOKENS.max(LENGTH_MARGIN * chosen.most_tokens);
-        let limit = if chosen.reasons() { highest } else { guard.min(highest) };
-        if limit != u64::from(situation.config.rollout.max_new_tokens) {
-            settings.push(format!("rollout.max_new_tokens={limit}"));
-            settings.push(format!("eval.max_new_tokens={}", limit.max(FEWEST_TEST_TOKENS)));
-        }
+        limit = if chosen.reasons() { highest } else { guard.min(highest) };
+    }
+    let is_changed = limit != u64::from(situation.config.rollout.max_new_tokens);
+    settings.extend(is_changed.then(|| format!("rollout.max_new_tokens={limit}")));
+    // The user's limit for training may be meant to save time, and must not cut off the model that they get.
+    if is_changed || u64::from(situation.config.eval_tokens()) < FEWEST_TEST_TOKENS {
+        settings.push(format!("eval.max_new_tokens={}", limit.max(FEWEST_TEST_TOKENS)));
     }
     (reason, settings)
 }
@@ -97,6 +101,8 @@ fn explain_instruction(findings: &TrialFindings, chosen: &Answering) -> String {
         format!("it is right on {right}, and none of the {} prompts is clearly better", findings.instructions.len())
     } else if chosen.boxes() {
         format!("{:.0} % of its responses end in a box", 100.0 * chosen.boxed)
+    } else if chosen.suffix == REASONING {
+        "the reward may need a box, and the bare question gives none".to_owned()
     } else if chosen.suffix.is_empty() {
         "no instruction clearly helps".to_owned()
     } else {

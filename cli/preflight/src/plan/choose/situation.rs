@@ -146,6 +146,13 @@ impl Situation {
             || self.has_reward_program()
     }
 
+    /// Whether the prompt has Quorum's instruction only so that a reward program finds a box.
+    pub fn asks_for_box_by_default(&self) -> bool {
+        let data = &self.config.data;
+        let is_default = !self.is_given("data.suffix") && data.suffix == DataSection::default().suffix;
+        self.has_reward_program() && is_default && data.schema.is_empty()
+    }
+
     /// The highest limit of tokens that the trial may choose. `None` if the limit is not the trial's to choose.
     pub fn find_highest_limit(&self) -> Option<u32> {
         let limit = self.config.rollout.max_new_tokens;

@@ -135,7 +135,8 @@ fn the_limit_of_tokens_lies_far_above_the_longest_response() {
         (100, &[][..], [400, 1024]),
         (384, &[], [1536, 1536]),
         (600, &[], [2048, 2048]),
-        (100, &["rollout.max_new_tokens=500"], [500, 500]),
+        (100, &["rollout.max_new_tokens=500"], [500, 1024]),
+        (100, &["rollout.max_new_tokens=500", "eval.max_new_tokens=0"], [500, 500]),
     ] {
         let instructions = vec![Answering { most_tokens: longest, ..answer("", 0.0, 5.0, 0.0) }];
         let config = settle(&make_situation(set, LAPTOP, 1), &TrialFindings { instructions, ..Default::default() });

@@ -100,6 +100,11 @@ pub(crate) fn run(run: &RunOptions, options: &CompareOptions) -> anyhow::Result<
     planned.extend(matches!(source, JudgementSource::Model(_)).then_some(Stage::Judge));
     stages::plan(planned);
 
+    if options.by_labels
+        && let Err(error) = sides.measure_prompt_if_due()
+    {
+        notify(&format!("warning: cannot measure the bare question: {error:#}"));
+    }
     let comparison = Arc::new(sides.answer_and_pair()?);
     if let Some(check) = check {
         check.check_or_warn();

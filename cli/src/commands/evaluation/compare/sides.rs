@@ -20,6 +20,7 @@ use crate::runs::stored;
 use crate::runs::subrun::Subruns;
 use crate::runs::trained_rows::warn_of_overlap;
 use crate::show::stages::{self, Stage};
+use crate::trial::prompt_effect;
 use crate::voters::start_model;
 use anyhow::{Context, bail, ensure};
 use quorum_cluster::logging::notify;
@@ -139,6 +140,19 @@ impl Sides {
         if let Some(cells) = &mut self.cells {
             cells.retain(|cell| rows.contains(&cell.input_row().0));
         }
+    }
+
+    /// Asks the start model the bare questions, if the run's prompt has an instruction that no test has measured.
+    pub fn measure_prompt_if_due(&self) -> anyhow::Result<()> {
+        let (_, trained) = stored::read_run(&self.run_dir)?;
+        let has_test = !self.history.evals.is_empty();
+        let is_readable = !trained.rewards_by_program() || !trained.data.has_own_instruction();
+        let is_open = !has_test && quorum_store::rundir::prompt_effect::find(&self.run_dir).is_none();
+        let asks_models = self.candidate.checkpoint().is_some() && self.given.is_none();
+        if is_open && is_readable && asks_models && trained.data.has_instruction() && self.options.can_ask_any_model() {
+            prompt_effect::measure_on_rows(&self.run_dir, &self.config, &self.options)?;
+        }
+        Ok(())
     }
 
     pub fn inputs(&self) -> Inputs {
