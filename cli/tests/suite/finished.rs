@@ -97,14 +97,14 @@ fn finished_run(dir: &Path) -> (PathBuf, Vec<f32>) {
     tokio::runtime::Runtime::new().unwrap().block_on(p.ledger.commit(vec![commit])).unwrap();
     drop(p);
     // The ledger's thread closes it after the last handle is dropped, and removes its side files.
-    // Wait for that before a test creates files there.
+    // Wait for that before a test creates files there. A process that another test is starting also shares the
+    // directory's lock for a moment.
     let began = std::time::Instant::now();
-    while run.join("ledger.db-wal").exists() {
+    while run.join("ledger.db-wal").exists() || RunDir::open(&run).is_err() {
         assert!(began.elapsed().as_secs() < 60, "the ledger is not closed");
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     assert_eq!(Ledger::inspect(&run.join("ledger.db")).unwrap().committed(), 1);
-    assert!(RunDir::open(&run).is_ok());
     (run, weights)
 }
 
