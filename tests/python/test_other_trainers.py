@@ -241,7 +241,7 @@ def test_a_prompt_with_its_own_format_stays_and_the_function_validates(teach):
 
 
 def test_a_run_with_a_function_says_that_it_adds_an_instruction(teach):
-    teach("So \\boxed{18}", "So \\boxed{17}")
+    teach("So 18", "So 17")
     said = train(f"{SMALL} --reward score.py:boxed")
     assert "step by step" in said
     assert "data.suffix" in said
