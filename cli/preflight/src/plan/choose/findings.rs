@@ -65,8 +65,12 @@ pub struct BesideBare {
 
 impl BesideBare {
     /// Without labels, only shorter answers speak for an instruction. Each answer that it overturns may be a loss.
+    /// Any other wording overturns a few that the model is unsure of, but one that confuses the model keeps few.
     pub(super) fn is_clear_help(self) -> bool {
-        self.shortened >= 2 && self.shortened >= 2 * self.overturned && self.overturned <= self.kept
+        let Self { shortened, kept, overturned } = self;
+        let shortens_most = shortened >= 2 * overturned && kept >= overturned;
+        let keeps_most = kept >= 2 * overturned && 2 * shortened >= overturned;
+        shortened >= 2 && (shortens_most || keeps_most)
     }
 }
 

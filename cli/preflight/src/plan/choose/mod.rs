@@ -136,10 +136,13 @@ impl Chooser<'_> {
 
     fn choose_images(&mut self, findings: &TrialFindings) {
         let Some(last) = findings.sizes.last() else { return };
-        let changes = format!("{} of {} answers", last.changed, last.rows);
         let why = if last.keeps_answers() {
-            format!("a run with {} takes longer, and they change only {changes}", last.larger.name)
+            format!(
+                "a run with {} takes longer, and they change the answers no more than chance does",
+                last.larger.name
+            )
         } else {
+            let changes = format!("{} of {} answers", last.changed, last.rows);
             format!("they change {changes} beside {}, which is more than chance explains", last.smaller.name)
         };
         let size = last.choose();

@@ -106,9 +106,15 @@ fn the_most_agreed_of_the_shortest_instructions_wins_unless_the_model_boxes() {
 #[test]
 fn the_bare_question_stays_without_clear_evidence() {
     let situation = make_situation(&[], LAPTOP, 1);
-    for ([shortened, kept, overturned], suffix) in
-        [([0, 1, 7], ""), ([1, 7, 0], ""), ([3, 3, 2], ""), ([6, 0, 2], ""), ([3, 12, 1], "A phrase.")]
-    {
+    for ([shortened, kept, overturned], suffix) in [
+        ([0, 1, 7], ""),
+        ([1, 7, 0], ""),
+        ([3, 3, 2], ""),
+        ([6, 0, 2], ""),
+        ([2, 30, 10], ""),
+        ([2, 11, 3], "A phrase."),
+        ([3, 12, 1], "A phrase."),
+    ] {
         let mut findings = find_short_answers();
         for answering in &mut findings.instructions[1..] {
             answering.beside_bare = BesideBare { shortened, kept, overturned };
