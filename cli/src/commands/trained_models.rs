@@ -29,7 +29,7 @@ pub(super) struct UnusedStartModel(PathBuf);
 
 impl Drop for UnusedStartModel {
     fn drop(&mut self) {
-        if RunDir::begun(&self.0).is_ok_and(|has_begun| !has_begun) && !crate::trial::pending::is_pending(&self.0) {
+        if RunDir::begun(&self.0).is_ok_and(|has_begun| !has_begun) && !crate::runs::pending::is_pending(&self.0) {
             remove_start_model(&self.0);
         }
     }

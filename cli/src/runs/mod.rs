@@ -7,6 +7,7 @@ pub(crate) mod join_lines;
 pub(crate) mod json;
 pub(crate) mod layout;
 pub(crate) mod lifecycle;
+pub(crate) mod pending;
 pub(crate) mod runtime;
 pub(crate) mod scratch;
 pub(crate) mod spill;

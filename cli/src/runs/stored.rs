@@ -32,7 +32,7 @@ pub(crate) fn read_run(run_dir: &Path) -> anyhow::Result<(History, RunConfig)> {
         run_dir.display()
     );
     RunDir::check(run_dir)?;
-    crate::trial::pending::refuse(run_dir)?;
+    super::pending::refuse(run_dir)?;
     let ledger = run_dir.join(LEDGER);
     ensure!(ledger.is_file(), "run directory {} holds no run ({LEDGER} is missing)", run_dir.display());
     let history = Ledger::inspect(&ledger)?;

@@ -3,7 +3,6 @@
 
 mod ask;
 mod measure;
-pub(crate) mod pending;
 pub(crate) mod prompt_effect;
 mod rounds;
 pub(crate) mod short_answers;

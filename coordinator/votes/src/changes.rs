@@ -1,7 +1,7 @@
 //! Pairs two models' answers to the same rows, and finds those that changed. Pure.
 
 use crate::comparison::differ;
-use crate::evaluate::measure::{Reading, does_accuracy_decide};
+use crate::evaluate::measure::{GreedyGrade, does_accuracy_decide};
 use crate::evaluate::{Gain, Graded, RewardGain, Texts, average};
 use quorum_core::answer::Grader;
 use quorum_core::vote::VoteRecord;
@@ -196,11 +196,11 @@ fn do_rewards_decide(joined: &[[RowAnswer; 2]]) -> bool {
         return false;
     }
     let differences = Vec::from_iter(joined.iter().filter_map(|[before, after]| Some(after.score? - before.score?)));
-    let to_reading = |[before, _]: &[RowAnswer; 2]| Reading {
+    let to_grade = |[before, _]: &[RowAnswer; 2]| GreedyGrade {
         has_answer: before.answer.is_some(),
         score: before.score.unwrap_or(0.0),
     };
-    !Gain::from_differences(&differences).is_some_and(|gain| does_accuracy_decide(joined.iter().map(to_reading), gain))
+    !Gain::from_differences(&differences).is_some_and(|gain| does_accuracy_decide(joined.iter().map(to_grade), gain))
 }
 
 /// The accuracy of these answers; `None` without labels.

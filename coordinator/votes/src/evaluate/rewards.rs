@@ -1,6 +1,6 @@
 //! The scores that a run's reward functions give its held-out responses.
 
-use super::measure::{Reading, does_accuracy_decide, is_gradable};
+use super::measure::{GreedyGrade, does_accuracy_decide, is_gradable};
 use super::{Evaluation, Gain, QuestionScores, average};
 use crate::interval::interval;
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ impl fmt::Display for RewardGain {
 impl Evaluation {
     /// `None` if no function has scored the responses. A question that could not be sampled counts as 0.
     pub fn measure_rewards(&self) -> Option<RewardMetrics> {
-        let decides = self.may_reward_decide()? && !is_gradable(self.list_readings());
+        let decides = self.may_reward_decide()? && !is_gradable(self.list_grades());
         let greedy = self.measure_all(|question| question.greedy_reward);
         Some(RewardMetrics {
             greedy: average(&greedy),
@@ -67,17 +67,17 @@ impl Evaluation {
         Some(self.questions.values().find(|question| question.greedy_reward.is_some())?.reward_may_decide)
     }
 
-    fn list_readings(&self) -> impl Iterator<Item = Reading> {
-        let to_reading = |question: &QuestionScores| Reading {
+    fn list_grades(&self) -> impl Iterator<Item = GreedyGrade> {
+        let to_grade = |question: &QuestionScores| GreedyGrade {
             has_answer: question.answer_words.is_some(),
             score: question.greedy.unwrap_or(0.0),
         };
-        self.questions.values().map(to_reading)
+        self.questions.values().map(to_grade)
     }
 
     pub(super) fn measure_reward_gain(&self, after: &Self, accuracy: Gain) -> Option<RewardGain> {
         let may_decide = self.may_reward_decide().and(after.may_reward_decide())?;
-        let decides = may_decide && !does_accuracy_decide(self.list_readings(), accuracy);
+        let decides = may_decide && !does_accuracy_decide(self.list_grades(), accuracy);
         let scores = [self, after].map(|evaluation| evaluation.measure_all(|question| question.greedy_reward));
         let or_zero = |question: &QuestionScores| Some(question.greedy_reward.unwrap_or(0.0));
         let differences = Vec::from_iter(self.list_differences(after, or_zero).flatten());

@@ -173,7 +173,7 @@ fn read_endpoints(dir: &Path) -> anyhow::Result<Value> {
 }
 
 fn explain_missing_endpoints(dir: &Path) -> anyhow::Error {
-    if let Err(pending) = crate::trial::pending::refuse(dir) {
+    if let Err(pending) = crate::runs::pending::refuse(dir) {
         pending
     } else if dir.join(REPORT).is_file() {
         anyhow!(describe_finished_run(dir))

@@ -3,8 +3,9 @@
 use super::memory;
 use crate::options::RunOptions;
 use crate::runs::layout;
+use crate::runs::pending;
 use crate::runs::subrun::run_visibly;
-use crate::trial::{OpenRun, pending};
+use crate::trial::OpenRun;
 use quorum_cluster::logging::notify;
 use quorum_core::config;
 use quorum_core::shell;
