@@ -68,7 +68,8 @@ impl BesideBare {
     /// Any other wording overturns a few that the model is unsure of, but one that confuses the model keeps few.
     pub(super) fn is_clear_help(self) -> bool {
         let Self { shortened, kept, overturned } = self;
-        let shortens_most = shortened >= 2 * overturned && kept >= overturned;
+        // Where nearly all answers are sentences, a single short one shows nothing.
+        let shortens_most = shortened >= 2 * overturned && kept + 1 >= overturned;
         let keeps_most = kept >= 2 * overturned && 2 * shortened >= overturned;
         shortened >= 2 && (shortens_most || keeps_most)
     }

@@ -111,6 +111,7 @@ fn the_bare_question_stays_without_clear_evidence() {
         ([1, 7, 0], ""),
         ([3, 3, 2], ""),
         ([6, 0, 2], ""),
+        ([7, 0, 1], "A phrase."),
         ([2, 30, 10], ""),
         ([2, 11, 3], "A phrase."),
         ([3, 12, 1], "A phrase."),
