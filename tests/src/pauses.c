@@ -1,5 +1,6 @@
 /* The library that pauses.rs preloads into a run. A coordinator appends to PAUSE_FILE once after each step. The Nth
- * time, it creates PAUSE_DIR/reached-N and waits for as long as PAUSE_DIR/pause-N exists. */
+ * time, it creates PAUSE_DIR/reached-N and waits for as long as PAUSE_DIR/pause-N exists. The creation of a file whose
+ * path contains PAUSE_PART counts likewise. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <limits.h>
@@ -32,6 +33,9 @@ int open64(const char *path, int flags, ...) {
         mode = va_arg(arguments, mode_t);
         va_end(arguments);
     }
+
+    const char *part = getenv("PAUSE_PART");
+    if (part && (flags & O_CREAT) && strstr(path, part)) pause_after(++steps);
 
     char resolved[PATH_MAX];
     char watched[PATH_MAX];

@@ -31,6 +31,11 @@ impl Pauses {
         Self { files }
     }
 
+    /// Makes `command` pause before it first creates a file whose path contains `part`. That counts as step 1.
+    pub fn before_creating(command: &mut Command, part: &str) -> Self {
+        Self::new(command.env("PAUSE_PART", part), Path::new("no run"), &[1])
+    }
+
     /// Waits until the run has paused after `step`.
     pub fn wait_for(&self, cluster: &Cluster, step: usize, within: Duration) {
         let reached = self.files.path().join(format!("reached-{step}"));

@@ -6,6 +6,7 @@ mod evaluation;
 mod help;
 mod ignored;
 mod labelling;
+mod late_check;
 mod monitoring;
 mod placement;
 mod research;

@@ -152,6 +152,18 @@ fn place_servers(options: &mut RunOptions, run_dir: Option<&Path>) -> anyhow::Re
     options.place_servers(if run_dir.is_some() { Urgency::AfterRun } else { Urgency::AtOnce })
 }
 
+/// The options with which a command checks the model of a run: its own devices, or else those that the run took.
+pub(super) fn place_check(run_dir: &Path, options: &RunOptions) -> anyhow::Result<RunOptions> {
+    let mut options = RunOptions { int8: false, ..options.without_settings() };
+    options.workers = options.workers.max(1);
+    if options.auto.is_none() {
+        layout::inherit_auto(run_dir, &mut options);
+        options.recognize_auto()?;
+        place_servers(&mut options, Some(run_dir))?;
+    }
+    Ok(options)
+}
+
 /// The run that a command goes on with, or whose model it asks.
 pub(super) fn find_named_run(cli: &Cli) -> Option<PathBuf> {
     let dir = match &cli.command {

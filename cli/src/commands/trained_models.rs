@@ -1,6 +1,7 @@
 //! Replaces a run or an adapter on the command line by a whole model. A new run keeps that model in its directory, so
 //! it needs nothing of the run that it goes on from.
 
+use super::late_check::check_drift_if_due;
 use super::{Cli, Command};
 use crate::models::inherited::inherit_settings;
 use crate::models::trained::TrainedModel;
@@ -77,8 +78,14 @@ fn examine_settings(options: &RunOptions) -> RunConfig {
 }
 
 fn locate_in_cache(trained: TrainedModel, options: &RunOptions) -> anyhow::Result<PathBuf> {
+    check_if_due(&trained, options)?;
     let cache = examine_settings(options).cache;
     run_interruptibly(move || trained.locate_in_cache(&cache))
+}
+
+fn check_if_due(trained: &TrainedModel, options: &RunOptions) -> anyhow::Result<()> {
+    let TrainedModel::Run { dir, step: None } = trained else { return Ok(()) };
+    check_drift_if_due(dir, options)
 }
 
 fn prepare_run(trained: TrainedModel, options: &mut RunOptions) -> anyhow::Result<Option<UnusedStartModel>> {
@@ -100,6 +107,7 @@ fn prepare_run(trained: TrainedModel, options: &mut RunOptions) -> anyhow::Resul
         return Ok(None);
     }
 
+    check_if_due(&trained, options)?;
     let _lock = RunDir::create(&dir)?;
     let is_left_over = model.join(exported::FILE).is_file() && dir.join(SETTINGS).exists();
     ensure!(!model.exists() || is_left_over, "{} is in the way; choose another directory with --out", model.display());

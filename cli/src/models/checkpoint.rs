@@ -31,7 +31,7 @@ pub(super) fn is_chosen_by_test(step: Option<u64>) -> bool {
 }
 
 /// The run's settings and state, as its ledger has them.
-fn recover_run(history: &History) -> anyhow::Result<(RunConfig, Recovery)> {
+pub(crate) fn recover_run(history: &History) -> anyhow::Result<(RunConfig, Recovery)> {
     let config = LOADER.parse_resolved(history.meta.get("config").map_or("", String::as_str), "the ledger")?;
     let recovery = recover(history, supervised_per_step(&config))?;
     Ok((config, recovery))
@@ -105,9 +105,15 @@ pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow
     bail!("run {name} has no checkpoint of step {step}; it has: {others}")
 }
 
-/// For a command that was given no step: fails if no checkpoint is from before the run harmed its model, and otherwise
-/// says if the newest is passed over.
+/// For a command that was given no step: fails if no checkpoint is known to be from before the run harmed its model,
+/// and otherwise says if the newest is passed over.
 pub(crate) fn refuse_ruined_run(run: &Path, history: &History, findings: &Findings) -> anyhow::Result<()> {
+    if let Some(step) = findings.find_unchecked_step() {
+        let run = shell::path(run);
+        bail!(
+            "step {step} of run {run} is not checked for drift; go on with `quorum resume {run}`; or give --step {step}"
+        );
+    }
     let newest = history.checkpoints().first().map(|row| row.steps);
     let Some(good) = findings.find_good_step().filter(|&good| Some(good) != newest) else { return Ok(()) };
     let harm = findings.find_harm().map_or("the harm", |harm| harm.sign);

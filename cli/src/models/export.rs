@@ -71,6 +71,7 @@ pub(crate) fn export_checkpoint(options: &ExportOptions, audience: Audience) -> 
     let (row, dir) = choose(run, &history, options.step)?;
     let findings = load_findings(run, &history)?;
     if options.step.is_none() {
+        refuse_untested_model(run, &findings)?;
         refuse_ruined_run(run, &history, &findings)?;
         refuse_useless_model(run, &findings, row.steps)?;
     }
@@ -183,13 +184,18 @@ fn refuse_useless_model(run: &Path, findings: &Findings, step: u64) -> anyhow::R
         findings.is_worth_using(step),
         "run {run} has not changed its start model{cause}; to export it all the same, give --step {step}"
     );
-    ensure!(
-        !findings.awaits_test(step),
+    Ok(())
+}
+
+fn refuse_untested_model(run: &Path, findings: &Findings) -> anyhow::Result<()> {
+    let is_untested = |&step: &u64| findings.awaits_test(step) && findings.is_worth_using(step);
+    let Some(step) = findings.find_good_step().filter(is_untested) else { return Ok(()) };
+    let run = shell::path(run);
+    anyhow::bail!(
         "the model of step {step} has not had the test of run {run}; test it with `{}`; to export it untested, \
          give --step {step}",
         findings.name_test_command().replace("RUN_DIR", &run)
-    );
-    Ok(())
+    )
 }
 
 /// Writes the run's prompt, image sizes and decoding into the model's files, for other programs.

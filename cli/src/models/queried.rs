@@ -74,9 +74,14 @@ impl QueriedModel {
         Ok(configuration(&request)?)
     }
 
+    /// The run, if the command takes its last good checkpoint.
+    pub fn find_run_without_step(&self) -> Option<&Path> {
+        self.run_dir.as_deref().filter(|_| self.step.is_none())
+    }
+
     /// For a command that uses the model's answers: fails if the run has no good checkpoint and no step was named.
     pub fn refuse_ruined_run(&self) -> anyhow::Result<()> {
-        let Some(run_dir) = self.run_dir.as_ref().filter(|_| self.step.is_none()) else { return Ok(()) };
+        let Some(run_dir) = self.find_run_without_step() else { return Ok(()) };
         let (history, _) = crate::runs::stored::read_run(run_dir)?;
         let findings = checkpoint::load_findings(run_dir, &history)?;
         checkpoint::refuse_ruined_run(run_dir, &history, &findings)?;

@@ -1,10 +1,13 @@
 //! The rows of the check for drift, and its answers so far.
 
 use crate::inputs::RunInputs;
+use crate::objects::vote_on_objects;
 use crate::prompt_order::list_anchors;
 use quorum_core::drift::{Drift, DriftLog, DriftSchedule};
 use quorum_core::health::rollback::Rollbacks;
+use quorum_core::vote::{VoteRecord, vote_with};
 use quorum_core::{RunConfig, Task, TaskKind};
+use quorum_data::Record;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The state of a run's check for drift.
@@ -37,6 +40,14 @@ impl DriftAnchors {
 }
 
 impl RunInputs {
+    /// A greedy answer to a row, in the form that [`DriftLog`] takes.
+    pub fn vote_on_answer(&self, record: &Record, answer: Option<String>) -> VoteRecord {
+        match self.schema().filter(|_| record.field.is_none()) {
+            Some(schema) => vote_on_objects(schema, &[answer], &self.config.vote),
+            None => vote_with(&[answer], &self.config.vote, &self.grader(Some(record))),
+        }
+    }
+
     /// Judges the run's checks for drift so far.
     pub fn assess_drift(&self, rollbacks: &Rollbacks, saved_steps: &[u64]) -> Option<Drift> {
         if self.sample_only.is_some() {

@@ -77,13 +77,16 @@ impl DriftLog {
     /// The finished checks, oldest first.
     pub fn list_checks(&self) -> Vec<DriftCheck> {
         let asked = self.count_asked_rows() as usize;
-        let mut checks = Vec::new();
-        for (&step, rows) in self.losses.iter().filter(|(_, rows)| rows.len() == asked) {
-            let compared = rows.values().flatten().count() as u32;
-            let lost = rows.values().flatten().filter(|is_lost| **is_lost).count() as u32;
-            checks.push(DriftCheck { step, compared, lost });
-        }
-        checks
+        let finished = self.losses.iter().filter(|(_, rows)| rows.len() == asked);
+        finished.map(|(&step, _)| self.count_losses(step)).collect()
+    }
+
+    /// The check of this step, from the answers that have been added.
+    pub fn count_losses(&self, step: u64) -> DriftCheck {
+        let losses = self.losses.get(&step).into_iter().flat_map(BTreeMap::values).flatten();
+        let compared = losses.clone().count() as u32;
+        let lost = losses.filter(|is_lost| **is_lost).count() as u32;
+        DriftCheck { step, compared, lost }
     }
 }
 

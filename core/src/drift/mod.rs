@@ -56,6 +56,16 @@ impl DriftCheck {
         self.lost_share() >= DRIFTED_SHARE && self.find_lowest_share() > USUAL_SHARE
     }
 
+    /// Whether enough rows were answered to judge the model.
+    pub fn can_tell(self) -> bool {
+        self.compared >= MIN_CLEAR_ROWS
+    }
+
+    /// Whether the model has lost so little that it may be advised.
+    pub fn is_good(self) -> bool {
+        self.can_tell() && self.lost_share() < GOOD_SHARE
+    }
+
     /// The lower end of the lost share's 95 % Wilson interval.
     fn find_lowest_share(self) -> f64 {
         const Z: f64 = 1.96;
@@ -122,8 +132,7 @@ impl Drift {
 
         let mut checks = log.list_checks();
         checks.retain(|check| !rollbacks.abandoned(check.step));
-        let is_good = |check: &&DriftCheck| check.compared >= MIN_CLEAR_ROWS && check.lost_share() < GOOD_SHARE;
-        let good_until = checks.iter().rfind(is_good).map_or(0, |check| check.step);
+        let good_until = checks.iter().rfind(|check| check.is_good()).map_or(0, |check| check.step);
         let good_steps = saved_steps.iter().copied().filter(|&step| step <= good_until && !rollbacks.abandoned(step));
         let good_step = good_steps.max().unwrap_or(0);
 
@@ -132,7 +141,7 @@ impl Drift {
         };
         let (verdict, line) = if newest.has_drifted() {
             (DriftVerdict::Drifted, format!("{}, so it has probably become worse", newest.describe()))
-        } else if newest.compared < MIN_CLEAR_ROWS {
+        } else if !newest.can_tell() {
             (DriftVerdict::CannotTell, format!("cannot tell, as sampling failed after step {}", newest.step))
         } else if newest.lost_share() >= DRIFTED_SHARE {
             (DriftVerdict::CannotTell, format!("{}; among so few, that may be chance", newest.describe()))

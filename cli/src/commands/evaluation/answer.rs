@@ -3,6 +3,7 @@
 
 use crate::answers::generate::{RUN_SUBDIR, generate_answers};
 use crate::answers::rows::{self, Row};
+use crate::commands::late_check::check_queried_model;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use crate::runs::digest::digest_text;
@@ -54,7 +55,7 @@ pub(crate) fn run(run: &RunOptions, options: &AnswerOptions) -> anyhow::Result<(
     ensure!(!config.model.path.is_empty(), "give a model: --model MODEL, or quorum answer RUN_DIR");
     ensure!(!config.data.train.is_empty(), "give the questions: --data FILE, or --data FOLDER --question TEXT");
     config.data.test.clear();
-    queried.refuse_ruined_run()?;
+    check_queried_model(&queried, run)?;
 
     // The output has a question column, so inside the data folder it would be read as another split.
     let folder = config.data.train.rsplit_once('#').map_or("", |(folder, _)| folder);

@@ -1,6 +1,7 @@
 //! `quorum ask`: one question, answered as a data set of one row.
 
 use crate::answers::generate::generate_answers;
+use crate::commands::late_check::check_queried_model;
 use crate::models::queried::QueriedModel;
 use crate::options::RunOptions;
 use crate::runs::scratch::{ScratchDir, make_rendered_data_section};
@@ -41,7 +42,7 @@ pub(crate) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     // By default, use no bundled model, and add no suffix that the model was not trained with.
     let defaults: &[&str] = if queried.is_export() { &["data.train="] } else { &["data.train=", "data.suffix="] };
     let mut config = queried.configuration(defaults)?;
-    queried.refuse_ruined_run()?;
+    check_queried_model(&queried, run)?;
     ensure!(
         !config.model.path.is_empty(),
         "give a model: quorum ask --model MODEL QUESTION, or quorum ask RUN_DIR QUESTION"

@@ -39,6 +39,8 @@ pub struct Findings {
     newest_checkpoint: Option<u64>,
     saved_steps: Vec<u64>,
     pub drift: Option<Drift>,
+    /// Whether the run checks for drift, and its start model has enough clear answers for that.
+    checks_drift: bool,
     /// If the sentinel stopped the run: the checkpoint that it named, or 0 for the start model.
     named_by_sentinel: Option<u64>,
 }
@@ -69,6 +71,7 @@ impl Findings {
             scores,
             newest_checkpoint: recovery.checkpoints.first().map(|checkpoint| checkpoint.steps),
             drift: recovery.assess_drift(config, &saved_steps),
+            checks_drift: config.sentinel.drift && recovery.drift.count_asked_rows() > 0,
             saved_steps,
             named_by_sentinel: history.halted().map(|_| recovery.good_checkpoint.unwrap_or(0)),
         }

@@ -11,6 +11,7 @@
 //! - `inherited.toml`: The settings that a run took over from the run that it goes on from.
 //! - `prompt.json`: The start model's accuracy without and with the run's prompt. The mirror does not copy it.
 //! - `earlier-rows.bin`: Hashes of the rows that the runs before this one have trained on. Nor does it copy these.
+//! - `drift.jsonl`: The checks for drift that were made after the run had stopped. Nor does it copy these.
 //! - `weights/`: Recent versions for the workers. The torch backend writes each as safetensors shards in
 //!   `train.precision`.
 //! - `endpoints.json`: The running coordinator's addresses, for `status` and `--coordinator-file`.
@@ -36,6 +37,7 @@ mod error;
 mod files;
 pub mod forgetting;
 pub mod journal;
+pub mod late_checks;
 mod owner;
 pub mod prompt_effect;
 mod retention;

@@ -25,6 +25,7 @@ use crate::reply::find_fields;
 use crate::reward::{Due, group_rewards};
 use crate::teacher_answer::TeacherAnswer;
 use quorum_core::group::Group;
+use quorum_core::vote::{VoteRecord, VoteRule};
 use quorum_core::{RunConfig, Task, TaskKind};
 use quorum_data::Record;
 use quorum_data::schema::{CellLabels, Schema};
@@ -37,6 +38,11 @@ fn read_answers(schema: &Schema, answers: &[Option<String>]) -> Vec<CellLabels> 
         schema.read_object(&fields.unwrap_or_default().values)
     };
     answers.iter().map(read).collect()
+}
+
+/// The vote on each field of the objects in `answers`.
+pub(crate) fn vote_on_objects(schema: &Schema, answers: &[Option<String>], rule: &VoteRule) -> VoteRecord {
+    vote_by_field(schema, &read_answers(schema, answers), rule)
 }
 
 /// Votes on each field of a group's objects, and then rewards or grades them by task kind.

@@ -131,3 +131,21 @@ fn an_export_removes_the_drafts_of_killed_exports_but_not_one_that_is_being_writ
     std::fs::write(lab.at("model/quorum.json"), settings).unwrap();
     lab.run("ask --model @model Which?").expect(1, "larger than the limit of 8 MiB");
 }
+
+#[test]
+fn a_stopped_export_leaves_no_draft() {
+    let lab = Lab::new();
+    lab.train(&["run.steps=1"]).expect(0, "");
+    let has_draft = || lab.0.path().read_dir().unwrap().any(|entry| format!("{entry:?}").contains(".model.tmp-"));
+    for number in [libc::SIGINT, libc::SIGTERM] {
+        let mut command = quorum_tests::coordinator(&["export", "--step", "last", "--to"]);
+        let pauses =
+            quorum_tests::Pauses::before_creating(command.arg(lab.at("model")).arg(lab.at("run")), ".model.tmp-");
+        let mut export = quorum_tests::Cluster::spawn(&lab.at("export"), &mut command);
+        pauses.wait_for(&export, 1, super::LIMIT);
+        assert!(has_draft());
+        quorum_tests::signal(export.pid(), number);
+        assert!(!export.status(super::LIMIT).success());
+        assert!(!has_draft() && !lab.at("model").exists(), "{}", export.log());
+    }
+}

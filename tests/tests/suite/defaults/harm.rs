@@ -1,6 +1,7 @@
 //! No run hands back a worse model in silence, whatever rewarded it.
 
-use super::{Lab, PORTS};
+use super::{LIMIT, Lab, PORTS};
+use quorum_tests::{Cluster, Pauses};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -20,6 +21,19 @@ impl Lab {
         self.write_questions("rows.jsonl", 64, |_| Some(json!({})));
         self.write_questions("test.jsonl", 112, |row| (row >= 64).then(|| label(row)));
         fs::write(self.at("brief.py"), BRIEF).unwrap();
+    }
+
+    /// Trains until Ctrl-C after the first step, before its metrics show any harm.
+    fn interrupt(&self, run: &str, rate: &str) {
+        let dir = self.at(run);
+        let sets = ["rollout.prompts_per_step=8", "checkpoint.every=8", "optim.warmup_steps=0", rate];
+        let mut command = quorum_tests::small(&dir, 1, &[&crate::drift::RUINOUS[..], &sets].concat());
+        let pauses = Pauses::new(&mut command, &dir, &[1]);
+        let mut cluster = Cluster::spawn(&dir, &mut command);
+        pauses.wait_for(&cluster, 1, LIMIT);
+        quorum_tests::signal(cluster.pid(), libc::SIGINT);
+        pauses.release(1);
+        assert_eq!(cluster.status(LIMIT).code(), Some(128 + libc::SIGINT), "{}", cluster.log());
     }
 
     fn measure_accuracy(&self, model: &str) -> f64 {
@@ -117,6 +131,31 @@ fn a_decline_that_stops_no_run_still_holds_the_export_back() {
         assert!(lab.measure_accuracy(&format!("@{run} --step last")) < 0.5, "{run}");
         lab.run(&format!("export @{run} --to @model")).expect(1, "is known to be from before");
     }
+}
+
+#[test]
+fn an_interrupted_run_is_checked_for_drift_before_any_command_takes_its_model() {
+    let lab = Lab::new();
+    lab.write_digits();
+    lab.interrupt("ruined", "optim.learning_rate=1e-3");
+    assert!(lab.measure_accuracy("@ruined --step last") < 0.5);
+    for command in [
+        "export @ruined --to @model",
+        "answer @ruined --data @rows.jsonl --to @answers.jsonl",
+        "ask @ruined Which? --image @0.png",
+        "train @rows.jsonl --model @ruined --steps 1 --out @child",
+    ] {
+        lab.run(command).expect(1, "is known to be from before the drift");
+        fs::remove_file(lab.at("ruined/drift.jsonl")).unwrap();
+    }
+    // A check that cannot be made clears nothing.
+    fs::write(lab.at("ruined/drift.work"), "").unwrap();
+    lab.run("export @ruined --to @model").expect(1, "is not checked for drift");
+    lab.run("export @ruined --step last --to @insisted").expect(0, "");
+
+    lab.interrupt("sound", "optim.learning_rate=1e-6");
+    lab.run("export @sound --to @model").expect(0, "the model has lost 0 % of the start model's");
+    assert!(!lab.run("export @sound --to @again").expect(0, "exported").contains("drift check"));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+const LIMIT: std::time::Duration = std::time::Duration::from_secs(240);
 const PORTS: &str = "--set cluster.listen=127.0.0.1:0 --set cluster.http=127.0.0.1:0";
 
 /// A folder with the run `run`. In a command line, `@` stands for the folder.

@@ -5,6 +5,7 @@ mod labels;
 mod prompt;
 
 use crate::commands::evaluation::compare;
+use crate::commands::late_check::check_drift_if_due;
 use crate::models::checkpoint::load_findings;
 use crate::models::export::{Audience, export_and_summarize};
 use crate::models::export_options::{Dtype, ExportOptions, Format};
@@ -51,11 +52,12 @@ pub(crate) fn run(run: &RunOptions, options: &ExportOptions) -> anyhow::Result<(
 /// Makes the measurements that a plain export rests on, if the run ended without them.
 fn test_if_due(run: &RunOptions, options: &ExportOptions) -> anyhow::Result<()> {
     let run_dir = &options.run_dir;
+    if options.step.is_some() {
+        return Ok(());
+    }
     let (history, config) = crate::runs::stored::read_run(run_dir)?;
     let findings = load_findings(run_dir, &history)?;
-    let Some(step) = findings.find_good_step().filter(|&step| step > 0 && options.step.is_none()) else {
-        return Ok(());
-    };
+    let Some(step) = findings.find_good_step().filter(|&step| step > 0) else { return Ok(()) };
     // A model that was trained on GPUs could take hours on CPUs, so its user chooses the machine.
     let can_test = !config.learner.uses_torch() && !findings.is_judged_by_reward;
 
@@ -64,6 +66,9 @@ fn test_if_due(run: &RunOptions, options: &ExportOptions) -> anyhow::Result<()> 
         if let Err(error) = compare::measure_on_test(run_dir, run) {
             notify(&format!("warning: cannot compare the models on the test: {error:#}"));
         }
+    }
+    if !findings.awaits_test(step) {
+        check_drift_if_due(run_dir, run)?;
     }
     if prompt_effect::is_due(run_dir, &findings) && !findings.is_judged_by_reward {
         if !can_test {
