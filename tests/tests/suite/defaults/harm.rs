@@ -52,7 +52,7 @@ fn the_trial_keeps_the_bare_question_where_instructions_confuse_the_model() {
     for (row, line) in lab.read("rows.jsonl").lines().enumerate() {
         let mut line: Value = serde_json::from_str(line).unwrap();
         if row % 4 != 0 {
-            line["question"] = format!("Is the number larger than {row}? Answer yes or no.").into();
+            line["question"] = "Is it even? Yes or no.".into();
         }
         lines += &format!("{line}\n");
     }

@@ -50,7 +50,12 @@ pub fn choose_instruction<'a>(situation: &Situation, findings: &'a TrialFindings
 /// Long sentences agree with each other without being right, so only the shortest responses take part. Of equals, the
 /// first that was tried wins.
 fn find_brief_instruction(tried: &[Answering]) -> Option<&Answering> {
-    let helpful = || tried.iter().filter(|one| one.suffix != REASONING && one.beside_bare.is_clear_help());
+    let without_reasoning = || tried.iter().filter(|one| one.suffix != REASONING);
+    // Any box counts as a short answer, even one that a confused model writes. And a model that boxes needs no brevity.
+    if without_reasoning().any(|one| one.boxed > 0.0) {
+        return None;
+    }
+    let helpful = || without_reasoning().filter(|one| one.beside_bare.is_clear_help());
     // A model that says nothing is not brief.
     let fewest_words = helpful().map(|answering| answering.words.max(1.0)).fold(f64::INFINITY, f64::min);
     let shortest = helpful().filter(|answering| answering.words <= SHORTEST_FACTOR * fewest_words);

@@ -125,6 +125,15 @@ fn the_bare_question_stays_without_clear_evidence() {
 }
 
 #[test]
+fn a_model_that_boxes_at_times_gets_no_brief_instruction() {
+    for (boxing, suffix) in [(0, ""), (1, "A phrase."), (2, ""), (4, "")] {
+        let mut findings = find_short_answers();
+        findings.instructions[boxing].boxed = 0.125;
+        assert_eq!(settle(&make_situation(&[], LAPTOP, 1), &findings).data.suffix, suffix, "{boxing}");
+    }
+}
+
+#[test]
 fn labels_overrule_the_form_only_if_they_are_clear() {
     for (right, suffix) in [([1, 0, 8, 3, 3], "Briefly."), ([1, 0, 5, 3, 3], "A phrase."), ([4, 0, 5, 3, 3], "")] {
         let mut findings = find_short_answers();
