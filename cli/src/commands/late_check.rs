@@ -17,7 +17,7 @@ use quorum_core::{RunConfig, TaskKind};
 use quorum_data::{Dataset, Record};
 use quorum_preflight::prepare::training_data;
 use quorum_store::ledger::History;
-use quorum_store::opening::may_have_the_same_rows;
+use quorum_store::opening::{may_have_the_same_rows, open_accepted_rows};
 use quorum_store::rundir::late_checks;
 use quorum_votes::inputs::{Model, RunInputs};
 use std::path::Path;
@@ -41,7 +41,7 @@ pub(super) fn check_drift_if_due(run_dir: &Path, options: &RunOptions) -> anyhow
     match check_and_save(run_dir, &history, step, options) {
         Ok(check) => notify(&format!("drift check: {}", check.describe())),
         Err(error) if error.is::<ReportedFailure>() => {}
-        Err(error) => notify(&format!("warning: cannot check for drift: {error:#}")),
+        Err(error) => notify(&format!("warning: cannot check for drift: {error}")),
     }
     Ok(())
 }
@@ -59,14 +59,23 @@ fn check_and_save(run_dir: &Path, history: &History, step: u64, options: &RunOpt
     let work = all_work.join(digest);
     std::fs::create_dir_all(&work)?;
 
-    let queried = QueriedModel::new(&options, Some(run_dir), Some(step))?;
-    let config = options.fetch_inputs(ask_as_in_training(queried.configuration(&[])?), false)?;
+    // The command's own flags must not change what is asked.
+    let (_, trained) = read_run(run_dir)?;
+    let config = ask_as_in_training(trained);
     let data = training_data(&make_eval_config(&config, &work))?;
-    ensure!(may_have_the_same_rows(history, &data), "{} has changed since the run began", config.data.train);
+    let is_unchanged = may_have_the_same_rows(history, &data);
     let data = data.into_input_rows();
     let mut log = recovery.drift;
-    let records = list_clear_records(history, &log, &data).context("the data lacks a row that the check asks")?;
+    let accepted = open_accepted_rows(run_dir, history.run_id(), &config.data).train;
+    let is_accepted = |record: &Record| {
+        accepted
+            .as_ref()
+            .map_or(is_unchanged, |rows| rows.find_row(record.row).map(Record::content) == Some(record.content()))
+    };
+    let records = list_clear_records(history, &log, &data).filter(|records| records.iter().all(is_accepted));
+    let records = records.with_context(|| format!("{} has changed since the run began", config.data.train))?;
 
+    let queried = QueriedModel::new(&options, Some(run_dir), Some(step))?;
     let (_, mut asking) = queried.prepare_weights(config.clone(), &work)?;
     asking.data = write_questions(&records, &asking.data, &work)?;
     let answered = generate_answers(&Subruns::new(&options, None), &asking, 0, &work)?;
@@ -86,6 +95,7 @@ fn check_and_save(run_dir: &Path, history: &History, step: u64, options: &RunOpt
 
 /// The run's own checks let the model write its answer, within the limit of a training response.
 fn ask_as_in_training(mut config: RunConfig) -> RunConfig {
+    config.model.int8 = false;
     config.eval.scores = false;
     config.eval.max_new_tokens = config.rollout.max_new_tokens;
     config.view.rotate_options = false;

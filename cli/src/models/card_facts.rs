@@ -14,7 +14,7 @@ use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
 use quorum_store::opening::open_for_viewing;
 use quorum_store::record::skipped::{self, Skipped};
-use quorum_store::rundir::list_saved_steps;
+use quorum_store::rundir::late_checks;
 use quorum_votes::teacher_answer::TeacherAnswer;
 use std::path::Path;
 
@@ -87,7 +87,7 @@ pub(super) fn collect_facts(
         outcome,
         compared: findings.list_comparisons(row.steps),
         forgetting: findings.find_forgetting(row.steps),
-        drift: recovery.assess_drift_after(points.len(), config, &list_saved_steps(run, &recovery.checkpoints)),
+        drift: late_checks::assess_drift(run, config, &recovery, points.len()),
         fusion: history.fusion(),
         known_labels: history.known_summary(),
         has_open_columns,

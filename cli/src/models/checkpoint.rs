@@ -110,9 +110,7 @@ pub(crate) fn choose(run: &Path, history: &History, step: Option<u64>) -> anyhow
 pub(crate) fn refuse_ruined_run(run: &Path, history: &History, findings: &Findings) -> anyhow::Result<()> {
     if let Some(step) = findings.find_unchecked_step() {
         let run = shell::path(run);
-        bail!(
-            "step {step} of run {run} is not checked for drift; go on with `quorum resume {run}`; or give --step {step}"
-        );
+        bail!("step {step} of run {run} is not checked for drift; to take it all the same, give --step {step}");
     }
     let newest = history.checkpoints().first().map(|row| row.steps);
     let Some(good) = findings.find_good_step().filter(|&good| Some(good) != newest) else { return Ok(()) };

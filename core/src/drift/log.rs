@@ -23,6 +23,8 @@ pub struct DriftLog {
     start: BTreeMap<u32, Vec<ClearAnswer>>,
     /// By version and the index among the clear rows: whether each clear answer of the row is lost.
     losses: BTreeMap<u64, BTreeMap<u32, Vec<bool>>>,
+    /// The checks that were made after the run had stopped, by version. Their answers are not kept.
+    late: BTreeMap<u64, DriftCheck>,
 }
 
 impl DriftLog {
@@ -49,6 +51,11 @@ impl DriftLog {
         // A response without an answer has lost it, but a prompt that failed says nothing about the model.
         let losses = if vote.pool() == 0 { Vec::new() } else { clear.iter().map(is_lost).collect() };
         self.losses.entry(version).or_default().insert(index, losses);
+    }
+
+    /// Adds a check that was made outside the run. It counts only while the run has no check of that or a later step.
+    pub fn add_late_check(&mut self, check: DriftCheck) {
+        self.late.insert(check.step, check);
     }
 
     fn list_clear_rows(&self) -> impl Iterator<Item = (&u32, &Vec<ClearAnswer>)> {
@@ -78,7 +85,10 @@ impl DriftLog {
     pub fn list_checks(&self) -> Vec<DriftCheck> {
         let asked = self.count_asked_rows() as usize;
         let finished = self.losses.iter().filter(|(_, rows)| rows.len() == asked);
-        finished.map(|(&step, _)| self.count_losses(step)).collect()
+        let mut checks = Vec::from_iter(finished.map(|(&step, _)| self.count_losses(step)));
+        let first_unchecked = checks.last().map_or(0, |check| check.step + 1);
+        checks.extend(self.late.range(first_unchecked..).map(|(_, check)| *check));
+        checks
     }
 
     /// The check of this step, from the answers that have been added.

@@ -62,7 +62,7 @@ impl DriftCheck {
     }
 
     /// Whether the model has lost so little that it may be advised.
-    pub fn is_good(self) -> bool {
+    fn is_good(self) -> bool {
         self.can_tell() && self.lost_share() < GOOD_SHARE
     }
 

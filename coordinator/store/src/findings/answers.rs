@@ -69,7 +69,12 @@ impl<'a> AnswerReader<'a> {
     /// first: held-out rows before training rows, and among them `main_step` before the newest.
     pub fn list(&self, tested: &[u64], checked: &[u64], main_step: Option<u64>) -> Result<Vec<AnswerSet>, LedgerError> {
         let mut sets = Vec::from_iter(tested.iter().map(|&step| AnswerSet { origin: Origin::Test, step }));
-        sets.extend(checked.iter().map(|&step| AnswerSet { origin: Origin::Drift, step }));
+        for &step in checked {
+            // A check that was made after the run had stopped keeps no answers.
+            if !self.ledger.results(step, TaskKind::AnchorGreedy)?.is_empty() {
+                sets.push(AnswerSet { origin: Origin::Drift, step });
+            }
+        }
         for (step, digest) in ComparedAnswers::list_steps(self.dir) {
             // A rewind may have given that step other weights.
             if self.find_digest(step)?.starts_with(&digest) {

@@ -1,8 +1,7 @@
 //! The signs that training has harmed a model, which need no test.
 
 use super::Findings;
-use crate::rundir::late_checks;
-use quorum_core::drift::{Drift, DriftCheck, DriftVerdict};
+use quorum_core::drift::{Drift, DriftVerdict};
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::health::{self, RewardFall};
 
@@ -16,37 +15,25 @@ pub struct Harm {
 }
 
 impl Findings {
+    /// The step that commands would take, if the run stopped before the check for drift that follows it, and nothing
+    /// else has measured its model.
+    pub fn find_unchecked_step(&self) -> Option<u64> {
+        let last_checked = self.drift.as_ref().and_then(|drift| drift.checks.last()).map_or(0, |check| check.step);
+        let is_measured = |step: &u64| self.gains.contains_key(step) || !self.list_comparisons(*step).is_empty();
+        self.find_good_step().filter(|step| self.checks_drift && *step > last_checked && !is_measured(step))
+    }
+
     /// The sign that training has harmed the newest checkpoint, if there is one.
     pub fn find_harm(&self) -> Option<Harm> {
-        let seen = self.find_harm_in_ledger();
-        let step = seen.map_or(self.newest_checkpoint?, |harm| harm.good_step);
-        if self.has_missed_check(step) && self.find_late_check(step).is_some_and(|check| !check.is_good()) {
-            return Some(Harm { sign: "the drift", good_step: self.drift.as_ref()?.good_step });
-        }
-        seen
-    }
-
-    /// The step that commands would take, if it must be checked for drift first.
-    pub fn find_unchecked_step(&self) -> Option<u64> {
-        self.find_good_step().filter(|&step| self.has_missed_check(step) && self.find_late_check(step).is_none())
-    }
-
-    /// Whether the run stopped before the check for drift that follows this step, and nothing has measured its model.
-    fn has_missed_check(&self, step: u64) -> bool {
-        let last_checked = self.drift.as_ref().and_then(|drift| drift.checks.last()).map_or(0, |check| check.step);
-        let is_measured = || self.gains.contains_key(&step) || !self.list_comparisons(step).is_empty();
-        self.checks_drift && step > last_checked && !is_measured()
-    }
-
-    fn find_late_check(&self, step: u64) -> Option<DriftCheck> {
-        late_checks::find(&self.dir, self.digests.get(&step)?)
-    }
-
-    fn find_harm_in_ledger(&self) -> Option<Harm> {
         // Weaker signs than an alarm or a clear drift give way to a test.
         let is_untested = !self.gains.contains_key(&self.newest_checkpoint?);
         let drift = self.drift.as_ref();
-        if let Some(good_step) = self.named_by_sentinel {
+        // The step that the sentinel named may have failed a check since.
+        let has_failed = |step: u64| {
+            drift.is_some_and(|drift| drift.has_begun() && drift.checks.last().map(|check| check.step) == Some(step))
+        };
+        if let Some(named) = self.named_by_sentinel {
+            let good_step = drift.filter(|_| has_failed(named)).map_or(named, |drift| drift.good_step);
             let sign = if drift.is_some_and(Drift::has_begun) { "the drift" } else { "the sentinel's alarm" };
             return Some(Harm { sign, good_step });
         }

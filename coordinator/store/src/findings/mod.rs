@@ -9,7 +9,7 @@ pub use harm::Harm;
 use crate::ledger::{History, Recovery, TRAINED_TEST_ROWS};
 use crate::rundir::compared::Comparisons;
 use crate::rundir::forgetting::find_forgetting;
-use crate::rundir::{list_saved_steps, prompt_effect};
+use crate::rundir::{late_checks, list_saved_steps, prompt_effect};
 use quorum_core::RunConfig;
 use quorum_core::drift::Drift;
 use quorum_core::health::{NoSignal, Point};
@@ -70,7 +70,7 @@ impl Findings {
             gains,
             scores,
             newest_checkpoint: recovery.checkpoints.first().map(|checkpoint| checkpoint.steps),
-            drift: recovery.assess_drift(config, &saved_steps),
+            drift: late_checks::assess_drift(dir, config, recovery, recovery.points.len()),
             checks_drift: config.sentinel.drift && recovery.drift.count_asked_rows() > 0,
             saved_steps,
             named_by_sentinel: history.halted().map(|_| recovery.good_checkpoint.unwrap_or(0)),
@@ -286,6 +286,8 @@ mod tests {
         }
         let stopped = Findings { named_by_sentinel: Some(10), ..make_run([0, 1, 2], &[]) };
         assert_eq!(stopped.find_good_step(), Some(10));
+        let checked_later = Findings { named_by_sentinel: Some(30), ..make_run([0, 1, 40], &[]) };
+        assert_eq!(checked_later.find_good_step(), Some(20));
     }
 
     #[test]

@@ -2,10 +2,9 @@
 
 use crate::ledger::{CheckpointRow, EvalRow, History, LedgerError, Write};
 use quorum_core::config::{MOST_LAG, RunConfig};
-use quorum_core::drift::{Drift, DriftLog};
+use quorum_core::drift::DriftLog;
 use quorum_core::health::Point;
 use quorum_core::health::fields::FieldShares;
-use quorum_core::health::rollback::Rollbacks;
 use quorum_core::task::TaskKind;
 use quorum_scheduler::{Recovered, Task};
 use quorum_votes::evaluate::Evaluation;
@@ -194,20 +193,6 @@ pub fn recover(history: &History, supervised_per_step: Option<u32>) -> Result<Re
 }
 
 impl Recovery {
-    /// Judges the checks for drift.
-    pub fn assess_drift(&self, config: &RunConfig, saved_steps: &[u64]) -> Option<Drift> {
-        self.assess_drift_after(self.points.len(), config, saved_steps)
-    }
-
-    /// As [`Self::assess_drift`], as if there were no rollback after this many steps.
-    pub fn assess_drift_after(&self, steps: usize, config: &RunConfig, saved_steps: &[u64]) -> Option<Drift> {
-        // Before the first step, the start model's votes may be incomplete.
-        if self.points.is_empty() {
-            return None;
-        }
-        Drift::assess(config, &self.drift, &Rollbacks::from_points(self.points.get(..steps)?), saved_steps)
-    }
-
     fn restore_evaluations(&mut self, history: &History) -> Result<(), Contradiction> {
         for next in history.read_evaluations() {
             let (version, evaluation) = next?;

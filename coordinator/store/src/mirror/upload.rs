@@ -221,7 +221,7 @@ fn find_checkpoint_before_drift(dir: &Path, newest: &CheckpointRow) -> Option<Ch
         return None;
     }
     let recovery = recover(&history, None).ok()?;
-    let drift = recovery.assess_drift(&config, &list_saved_steps(dir, &recovery.checkpoints))?;
+    let drift = crate::rundir::late_checks::assess_drift(dir, &config, &recovery, recovery.points.len())?;
     let good = recovery.checkpoints.into_iter().find(|checkpoint| checkpoint.steps == drift.good_step)?;
     (good != *newest && drift.has_begun()).then_some(good)
 }

@@ -31,7 +31,7 @@ pub fn store_accepted_rows(dir: &Path, run_id: &str, inputs: &RunInputs) -> Resu
 }
 
 /// The splits that the run has stored. A run that was restored from its mirror has none.
-pub(super) fn open_accepted_rows(dir: &Path, run_id: &str, data: &DataSection) -> AcceptedInputs {
+pub fn open_accepted_rows(dir: &Path, run_id: &str, data: &DataSection) -> AcceptedInputs {
     let open = |split: &str, path: &str, section: &DataSection| {
         let options = list_viewing_options(section);
         AcceptedRows::open(&dir.join(ROWS), &name_split(run_id, split), Path::new(path), &options).ok()

@@ -5,7 +5,7 @@ mod data;
 mod error;
 mod viewing;
 
-pub use accepted::{AcceptedData, store_accepted_rows};
+pub use accepted::{AcceptedData, open_accepted_rows, store_accepted_rows};
 pub(crate) use data::list_viewing_options;
 pub use data::{open, open_checked, open_to_look, open_within_memory};
 pub use error::PrepareError;

@@ -26,7 +26,8 @@ impl Lab {
     /// Trains until Ctrl-C after the first step, before its metrics show any harm.
     fn interrupt(&self, run: &str, rate: &str) {
         let dir = self.at(run);
-        let sets = ["rollout.prompts_per_step=8", "checkpoint.every=8", "optim.warmup_steps=0", rate];
+        let data = self.expand("data.train=@rows.jsonl");
+        let sets = ["rollout.prompts_per_step=8", "checkpoint.every=8", "optim.warmup_steps=0", rate, &data];
         let mut command = quorum_tests::small(&dir, 1, &[&crate::drift::RUINOUS[..], &sets].concat());
         let pauses = Pauses::new(&mut command, &dir, &[1]);
         let mut cluster = Cluster::spawn(&dir, &mut command);
@@ -151,10 +152,20 @@ fn an_interrupted_run_is_checked_for_drift_before_any_command_takes_its_model() 
     // A check that cannot be made clears nothing.
     fs::write(lab.at("ruined/drift.work"), "").unwrap();
     lab.run("export @ruined --to @model").expect(1, "is not checked for drift");
-    lab.run("export @ruined --step last --to @insisted").expect(0, "");
+    fs::remove_file(lab.at("ruined/drift.work")).unwrap();
+    lab.run("export @ruined --to @model").expect(1, "before the drift");
+    lab.run("export @ruined --step last --to @insisted").expect(0, "warning: this model has drifted");
+    lab.run("report @ruined --to @report.html").expect(0, "");
 
     lab.interrupt("sound", "optim.learning_rate=1e-6");
-    lab.run("export @sound --to @model").expect(0, "the model has lost 0 % of the start model's");
+    // Neither other data nor the command's own flags count against the model.
+    let rows = lab.read("rows.jsonl");
+    fs::write(lab.at("rows.jsonl"), Vec::from_iter(rows.lines().rev()).join("\n")).unwrap();
+    lab.run("export @sound --to @model").expect(1, "has changed since the run began");
+    fs::write(lab.at("rows.jsonl"), rows).unwrap();
+    fs::write(lab.at("pets.txt"), "cat\ndog\n").unwrap();
+    let answer = "answer @sound --data @test.jsonl --question Which? --choices @pets.txt --to @pets.jsonl";
+    lab.run(answer).expect(0, "the model has lost 0 % of the start model's");
     assert!(!lab.run("export @sound --to @again").expect(0, "exported").contains("drift check"));
 }
 
