@@ -49,5 +49,4 @@ with_gpus() {
 # Other jobs have the first GPU of each node.
 for node in n{0..3}; do sbatch --output=/dev/null --nodelist="$node" --mem=100 --gpus=1 --wrap 'sleep 600'; done
 with_gpus 1 cuda:0 "learner "{0,1}" sees 1,2 and uses cuda" "rollout-worker "{0,1}" sees [1-4] and uses cuda:0"
-with_gpus 2 cuda:0+cuda:1 "learner "{0,1}" sees 1,2,3,4 and uses cuda\+cuda" "rollout-worker "{0,1}" sees [13],[24] and uses cuda:0\+cuda:1"
 echo "ranks see all GPUs of their job on the node, and workers only their own"

@@ -15,7 +15,7 @@ if [ $# -eq 0 ]; then
     add maturin==1.17.3
     # With the tests' profile and features, only the executables' own main files are compiled.
     CARGO=$checkout/tests/cargo-for-maturin.sh "$scratch/venv/bin/maturin" build --profile test \
-        --features cpu,quorum-engine/candle --auditwheel skip --out "$scratch"
+        --features cpu --auditwheel skip --out "$scratch"
     set -- "$scratch"/*.whl
 fi
 add "$1" pytest pandas pyarrow pydantic pillow openpyxl psutil ipykernel

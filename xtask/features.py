@@ -12,7 +12,6 @@ import sys
 BUILDS = {
     "the executables": ["build"],
     "all tests": ["test", "--workspace"],
-    "the executables that tests start": ["build", "--features", "quorum-engine/candle"],
     "the tests of the labels": ["test", "-p", "quorum-votes"],
     "the tools": ["build", "-p", "xtask"],
     "the benchmarks": ["build", "-p", "quorum-bench"],

@@ -5,7 +5,7 @@ use crate::measure::peak_rss_kb;
 use crate::speed::{LoadedModel, model_config};
 use anyhow::{Context, ensure};
 use quorum_core::config::{LoraSection, Precision, TrainSection};
-use quorum_engine::{AdamW, Engine, Pack, PackScores, PolicyDist, Trainer, tune_allocator};
+use quorum_engine::{AdamW, CpuEngine, Engine, Pack, PackScores, PolicyDist, TrainerSettings, tune_allocator};
 use quorum_model::{Checkpoint, EncodedPrompt, FrozenSource, Layout, Partition, RawTensor, SaveDtype};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -96,7 +96,10 @@ fn step(args: &MemoryArgs, mode: Mode) -> anyhow::Result<MemoryLine> {
     let load_seconds = start.elapsed().as_secs_f64();
     let layout = Layout::from_config(&config);
     let parts = engine.partition().clone();
-    let mut trainer = Trainer::new(engine, args.lanes, AdamW::default()).with_checkpointing(args.checkpointing);
+    let mut trainer = engine.trainer(TrainerSettings {
+        checkpointing: args.checkpointing,
+        ..TrainerSettings::new(args.lanes, AdamW::default())
+    });
     let prompts: Vec<EncodedPrompt> = (0..args.prompts).map(|i| prompt(args.prompt_tokens, i)).collect();
     let completions: Vec<Vec<u32>> = (0..args.prompts * args.samples).map(|i| ids(args.new_tokens, 1000 + i)).collect();
     let packs: Vec<Pack> = prompts
@@ -138,20 +141,20 @@ fn open(args: &MemoryArgs, mode: Mode) -> anyhow::Result<LoadedModel> {
     let model = Checkpoint::open(dir)?;
     let parts = Partition::from_config(&model.config, &model.layout, &train)?;
     let source = FrozenSource::new(model.stored()?, &parts);
-    let mut loader = Engine::loader(&model.config, parts.clone(), source.bf16(), args.threads)?;
+    let mut loader = CpuEngine::loader(&model.config, parts.clone(), source.bf16(), args.threads)?;
     source.visit(|e, tensor| loader.put(&e.name, &tensor).map_err(anyhow::Error::from))?;
     let weights = match parts.lora {
         Some(_) => parts.fresh_adapters(1),
         None => source.stored().load(&parts.trainable)?,
     };
-    Ok(LoadedModel { config: model.config, engine: loader.finish()?, weights })
+    Ok(LoadedModel { config: model.config, engine: loader.finish()?, weights: weights.into() })
 }
 
 fn build_synthetic_model(train: &TrainSection, threads: usize) -> anyhow::Result<LoadedModel> {
     let config = model_config("Q05")?;
     let layout = Arc::new(Layout::from_config(&config));
     let parts = Partition::from_config(&config, &layout, train)?;
-    let mut loader = Engine::loader(&config, parts.clone(), true, threads)?;
+    let mut loader = CpuEngine::loader(&config, parts.clone(), true, threads)?;
     let mut bytes = Vec::new();
     for e in parts.frozen.entries() {
         bytes.clear();
@@ -164,7 +167,7 @@ fn build_synthetic_model(train: &TrainSection, threads: usize) -> anyhow::Result
             weights[e.range.clone()].iter_mut().enumerate().for_each(|(i, x)| *x = value(i, &e.shape));
         }
     }
-    Ok(LoadedModel { config, engine: loader.finish()?, weights })
+    Ok(LoadedModel { config, engine: loader.finish()?, weights: weights.into() })
 }
 
 /// Norms near 1, matrices uniform with deviation 1 / √in.

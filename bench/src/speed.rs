@@ -10,7 +10,8 @@ use quorum_core::seed::SampleKey;
 use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
 use quorum_engine::{
-    AdamW, Engine, GenRequest, Pack, PackScores, PolicyDist, Sample, Trainer, instruction_set, tune_allocator,
+    AdamW, CpuEngine, CpuTrainer, Engine, GenRequest, HostWeights, Pack, PackScores, PolicyDist, Sample,
+    instruction_set, tune_allocator,
 };
 use quorum_model::{EncodedImage, EncodedPrompt, Layout, ModelConfig, Partition, random_weights};
 use serde::Serialize;
@@ -101,7 +102,7 @@ pub fn train(args: &SpeedArgs) -> anyhow::Result<()> {
     let prompts: Vec<_> = (0..shape.sequences).map(|i| prompt(&config, first, i)).collect();
     let texts: Vec<_> = (0..shape.sequences).map(|i| ids(rest, i + 99)).collect();
     let packs: Vec<_> = prompts.iter().zip(&texts).map(|(prompt, c)| Pack { prompt, completions: vec![c] }).collect();
-    let mut trainer = Trainer::new(engine, args.threads.max(1), AdamW::default());
+    let mut trainer = CpuTrainer::new(engine, args.threads.max(1), AdamW::default());
     let weight = -1.0 / (shape.sequences * rest) as f32;
     let objective = |_: usize, s: &PackScores| s.logprobs.iter().map(|l| vec![weight; l.len()]).collect::<Vec<_>>();
     let policy = PolicyDist::unmasked();
@@ -212,16 +213,16 @@ fn patches(prompts: &[EncodedPrompt]) -> usize {
 /// An engine and the trainable weights to run it with.
 pub(crate) struct LoadedModel {
     pub config: ModelConfig,
-    pub engine: Engine,
-    pub weights: Vec<f32>,
+    pub engine: CpuEngine,
+    pub weights: HostWeights,
 }
 
 pub(crate) fn open(name: &str, threads: usize, precision: Precision) -> anyhow::Result<LoadedModel> {
     tune_allocator();
     let config = model_config(name)?;
     let parts = Partition { precision, ..Partition::full(Arc::new(Layout::from_config(&config))) };
-    let engine = Engine::loader(&config, parts, false, threads)?.finish()?;
-    let weights = random_weights(&config, 1);
+    let engine = CpuEngine::loader(&config, parts, false, threads)?.finish()?;
+    let weights = random_weights(&config, 1).into();
     Ok(LoadedModel { config, engine, weights })
 }
 

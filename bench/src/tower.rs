@@ -3,7 +3,7 @@
 use crate::measure::cpu_seconds;
 use anyhow::{Context, ensure};
 use quorum_data::{Limits, decode};
-use quorum_engine::{Engine, instruction_set, int8_kernel};
+use quorum_engine::{CpuEngine, Engine, instruction_set, int8_kernel};
 use quorum_model::{Checkpoint, FeatureCache, FrozenSource, Partition};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -35,7 +35,7 @@ pub fn run(args: &TowerArgs) -> anyhow::Result<()> {
     let parts = Partition::all_frozen(model.layout.clone());
     let source = FrozenSource::new(model.stored()?, &parts);
     let cache = FeatureCache::new(dir.path().into(), u64::MAX);
-    let loader = Engine::loader(&model.config, parts, source.bf16(), args.threads)?;
+    let loader = CpuEngine::loader(&model.config, parts, source.bf16(), args.threads)?;
     let mut loader = loader.with_cache(Some(cache)).with_int8(args.int8);
     source.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(anyhow::Error::from))?;
     let engine = loader.finish()?;
@@ -49,7 +49,7 @@ pub fn run(args: &TowerArgs) -> anyhow::Result<()> {
     let images = Vec::from_iter(&images);
     let see = || match model.processor.is_contrastive() {
         true => Ok(engine.embed_images(&images)?.concat()),
-        false => Ok(engine.image_features(&[], &images)?),
+        false => Ok(engine.image_features(&Default::default(), &images)?),
     };
     let (features, cold) = time_per_image(n, see)?;
     let (_, warm) = time_per_image(n, see)?;

@@ -17,10 +17,6 @@ pub const SERVER_SHARE: f64 = 0.8;
 pub const SERVER_RESPONSES: usize = 2048;
 /// GPU memory of a server besides its weights and its cache, including its CUDA graphs. A sleeping server keeps it.
 const SERVER_OVERHEAD: u64 = 3 << 30;
-/// Above this many trainable parameters, a device holds only one version: the policy or its reference, not both.
-pub const GPU_LARGE_PARAMS: usize = 1 << 30;
-/// Initial capacity of a device's cache per response, in generated tokens; doubled when full.
-pub const GPU_TOKENS: usize = 64;
 /// Number of elements of each rank's gradient range that are on a GPU at once while gradients are summed over ranks.
 pub const GPU_PIECE: usize = 1 << 22;
 /// Columns per panel, the layout in which the matrix product reads weights. A matrix's last panel is padded with zeros.

@@ -16,6 +16,7 @@ pub mod footprint;
 pub mod fusion;
 pub mod group;
 pub mod health;
+mod host_weights;
 pub mod judge;
 pub mod list_text;
 pub mod metric;
@@ -37,6 +38,7 @@ pub mod yaml;
 
 pub use config::{ConfigError, RunConfig};
 pub use group::Group;
+pub use host_weights::{HostWeights, WeightsId};
 pub use seed::SampleKey;
 pub use task::{Task, TaskKind};
 pub use types::{Completion, Finish, Sampling};

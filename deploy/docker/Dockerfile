@@ -1,9 +1,8 @@
 # Images of Quorum's executables, with the bundled model, data and recipes.
 #   docker build -f deploy/docker/Dockerfile --target cpu  -t quorum:cpu  .
-#   docker build -f deploy/docker/Dockerfile --target cuda -t quorum:cuda .
 #   docker build -f deploy/docker/Dockerfile --target torch -t quorum:torch .
 # Executables that are built already are packed without compiling by deploy/docker/pack.sh.
-# BUILDER needs Rust 1.95 and a C compiler (cuda: also python3-venv); BASE a glibc at least as new as BUILDER's.
+# BUILDER needs Rust 1.95 and a C compiler; BASE a glibc at least as new as BUILDER's.
 ARG BUILDER=rust:1.95-bookworm
 ARG BASE=debian:bookworm-slim
 
@@ -12,13 +11,6 @@ WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --features quorum-coordinator/hub \
  && deploy/docker/collect.sh target/release /out
-
-FROM ${BUILDER} AS executables-cuda
-WORKDIR /src
-COPY . .
-RUN if ! python3 -c 'import venv, ensurepip' 2>/dev/null; then apt-get update -q && apt-get install -y -q --no-install-recommends python3-venv; fi \
- && deploy/cuda/build.sh \
- && deploy/docker/collect-cuda.sh /out
 
 FROM ${BASE} AS runtime
 RUN groupadd --gid 10001 quorum \
@@ -38,12 +30,6 @@ EXPOSE 7070 7071 7072
 # member.
 HEALTHCHECK --interval=10s --timeout=6s --start-period=30s --retries=3 CMD ["coordinator", "status"]
 CMD ["coordinator", "--help"]
-
-FROM runtime AS cuda
-# The driver comes from the host (NVIDIA container toolkit); cuBLAS, cuRAND, NVRTC and NCCL are in the image.
-ENV NVIDIA_VISIBLE_DEVICES=all NVIDIA_DRIVER_CAPABILITIES=compute,utility LD_LIBRARY_PATH=/usr/local/lib/quorum-cuda
-COPY --from=executables-cuda /out/lib/ /usr/local/lib/quorum-cuda/
-COPY --from=executables-cuda /out/bin/ /usr/local/bin/
 
 FROM runtime AS torch
 # PyTorch's wheels bring CUDA's libraries.

@@ -1,18 +1,15 @@
 #!/usr/bin/env bash
 # Makes an archive that runs anywhere: the executables, what the bundled run reads, configurations and documents, with checksums.
-# Usage: [BASE=IMAGE] deploy/release/build.sh [BUILD_DIRECTORY]    target/release by default, which is built before; target/cuda/build/release after deploy/cuda/build.sh
-# Writes target/dist/quorum-VERSION-PLATFORM[-cuda].tar.gz and SHA256SUMS, then unpacks the archive elsewhere and runs a step from it.
-# With BASE, e.g. debian:bookworm-slim, also the image quorum:VERSION-cpu or -cuda on it, as …-image.tar.gz (`gunzip < FILE | docker load`); that takes buildah or docker.
+# Usage: [BASE=IMAGE] deploy/release/build.sh [BUILD_DIRECTORY]    target/release by default, which is built before
+# Writes target/dist/quorum-VERSION-PLATFORM.tar.gz and SHA256SUMS, then unpacks the archive elsewhere and runs a step from it.
+# With BASE, e.g. debian:bookworm-slim, also the image quorum:VERSION-cpu on it, as …-image.tar.gz (`gunzip < FILE | docker load`); that takes buildah or docker.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 from=${1:-target/release}
 [ -n "${1:-}" ] || cargo build --release --locked --features quorum-coordinator/hub
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 [ "$("$from/coordinator" --version)" = "coordinator $version" ] || { echo "$from/coordinator is not version $version: build it first" >&2; exit 1; }
-said=$("$from/rollout-worker" --coordinator http://127.0.0.1:9 --check-device --device cuda:0 2>&1 || true)
-kind=-cuda
-case "$said" in *"built without CUDA"*) kind="" ;; esac
-name=quorum-$version-$(rustc -vV | sed -n 's/^host: //p')$kind
+name=quorum-$version-$(rustc -vV | sed -n 's/^host: //p')
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 
@@ -25,7 +22,7 @@ git archive HEAD README.md ARCHITECTURE.md CONTRIBUTING.md LICENSE NOTICE CHANGE
 # The same commit gives the same archive.
 tar --sort=name --mtime="@$(git log -1 --format=%ct)" --owner=0 --group=0 --numeric-owner -C "$stage" -c "$name" | gzip -n9 > "target/dist/$name.tar.gz"
 if [ -n "${BASE:-}" ]; then
-    image=quorum:$version${kind:--cpu}
+    image=quorum:$version-cpu
     deploy/docker/pack.sh "$from" "$image" "$BASE"
     if command -v buildah >/dev/null; then buildah push -q "$image" "docker-archive:$stage/image.tar:$image"; else docker save -o "$stage/image.tar" "$image"; fi
     gzip -n < "$stage/image.tar" > "target/dist/$name-image.tar.gz"

@@ -1,7 +1,7 @@
 # Sourced by the batch files: where things are, from the environment of sbatch.
 #   QUORUM_RUN_DIR  run directory, on a file system that all nodes share (required)
 #   QUORUM_BIN      directory with coordinator, learner and rollout-worker; default: those on PATH
-#   QUORUM_DEVICE   auto for PyTorch and vLLM on the GPUs of each task, or the device of each learner rank and worker, e.g. cuda:0; default: the processor
+#   QUORUM_DEVICE   auto for PyTorch and vLLM on the GPUs of each task, or, with learner.backend=torch, the device of each learner rank and worker, e.g. cuda:0; default: the processor
 #   QUORUM_ENGINE   command that starts a vLLM server for each worker on the GPUs of its task, e.g. 'vllm serve /shared/model'; default: its own engine
 #   QUORUM_CERTS    directory made by `coordinator certs`; needed as soon as processes are on several nodes
 QUORUM_RUN_DIR=${QUORUM_RUN_DIR:?set QUORUM_RUN_DIR to a directory that all nodes share}

@@ -53,7 +53,7 @@ learners() {
   fi
   # NCCL must see the GPUs of the node's other ranks, which --gpus-per-task hides. Without a number, `cuda` follows SLURM_LOCALID.
   local bind=()
-  if [[ $ranks -gt 1 && ${QUORUM_DEVICE:-} =~ ^cuda(:0)?(\+|$) ]]; then
+  if [[ $ranks -gt 1 && ${QUORUM_DEVICE:-} =~ ^cuda(:0)?$ ]]; then
     bind=(--gpu-bind=none)
     device=(--device "${QUORUM_DEVICE//[:0-9]/}")
     # With that flag, Slurm 22.05 sets no CUDA_VISIBLE_DEVICES, and ranks would take other jobs' GPUs. There, a step that asks for none gets all of ours.

@@ -2,7 +2,7 @@
 //! `logits MODEL_DIR OUT.safetensors TEXT [IMAGE…]`. `bench/peers/check_export.py` compares them with transformers'.
 //! Meant for short prompts: logits are \[tokens, vocab\].
 
-use quorum_engine::Engine;
+use quorum_engine::CpuEngine;
 use quorum_model::Checkpoint;
 use safetensors::tensor::{Dtype, TensorView};
 use std::path::Path;
@@ -28,8 +28,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let prompt = checkpoint.processor.encode_prompt(text, &images)?;
     let weights = checkpoint.load_weights()?;
     let threads = quorum_core::parallel::count_cores();
-    let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), threads)?;
-    let logits = engine.logits(&weights, &prompt)?;
+    let engine = CpuEngine::new(&checkpoint.config, checkpoint.layout.clone(), threads)?;
+    let logits = engine.logits(&weights.into(), &prompt)?;
     let n = prompt.ids.len();
     let mut tensors = vec![
         ("ids", integers(vec![n], prompt.ids.iter().map(|&i| i as i32))),

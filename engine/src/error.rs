@@ -30,44 +30,12 @@ pub enum EngineError {
     #[error("cancelled by the caller")]
     Cancelled,
     /// A processor without the needed instructions.
-    #[error("this CPU lacks AVX2 or FMA, which the cpu backend needs; use x86-64-v3 or newer, or 64-bit ARM")]
+    #[error("this CPU lacks AVX2 or FMA, which Quorum's engine needs; use x86-64-v3 or newer, or 64-bit ARM")]
     Processor,
-    /// A backend that this executable or this machine does not have.
+    /// A device that cannot be used.
     #[error("device {device} cannot be used: {reason}")]
     Unavailable { device: String, reason: String },
-    /// The device refused an operation: out of memory, lost, or a defect of the backend.
-    #[error("the device failed: {0}; if it is out of memory, lower rollout or learner batch sizes or use more devices")]
-    Device(String),
     /// A worker thread ended abnormally (a defect of the engine).
     #[error("an engine thread ended abnormally: {0}; please report this with the prompt that caused it")]
     Thread(String),
-}
-
-/// CUDA errors after which every further call of the process fails.
-const FATAL: [&str; 10] = [
-    "ILLEGAL_ADDRESS",
-    "LAUNCH_FAILED",
-    "LAUNCH_TIMEOUT",
-    "ASSERT",
-    "MISALIGNED_ADDRESS",
-    "ILLEGAL_INSTRUCTION",
-    "INVALID_PC",
-    "HARDWARE_STACK",
-    "ECC_UNCORRECTABLE",
-    "CONTEXT_IS_DESTROYED",
-];
-
-impl EngineError {
-    /// Whether the device is unusable for the rest of this process.
-    pub fn is_fatal(&self) -> bool {
-        matches!(self, Self::Device(text) if FATAL.iter().any(|name| text.contains(name)))
-    }
-}
-
-#[cfg(feature = "candle")]
-impl From<candle_core::Error> for EngineError {
-    fn from(error: candle_core::Error) -> Self {
-        let text = error.to_string();
-        Self::Device(text.lines().next().unwrap_or_default().to_owned())
-    }
 }

@@ -1,7 +1,9 @@
 //! The arithmetic of Quorum: forward, backward, sampling and the optimiser, on flat f32 buffers.
 //! No clock, and no I/O except a frozen tower's cache.
 //!
-//! On the CPU ([`Device::Cpu`]) every output element of every kernel is a fixed chain of operations, independent of
+//! Workers and learners use an engine through the traits [`Engine`], [`Decoder`] and [`Trainer`].
+//!
+//! In [`CpuEngine`], every output element of every kernel is a fixed chain of operations, independent of
 //! batch, threads and instruction set, so rollout log-probs equal the training forward's bit for bit (D1–D3 of the
 //! architecture).
 
@@ -11,33 +13,37 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod alloc;
-#[cfg(feature = "candle")]
-pub mod candle;
 mod cpu;
+mod decoder;
 mod device;
 mod engine;
 mod error;
-mod inspect;
 mod kernels;
 mod plan;
 mod response;
 mod sampling;
 mod schedule;
+mod share;
 mod trainer;
 pub mod trial;
 mod types;
 
 pub use alloc::tune_allocator;
-pub use cpu::generate::{Decoder, Rollout};
+pub use cpu::engine::CpuEngine;
+pub use cpu::generate::CpuDecoder;
+pub use cpu::inspect::VisionTrace;
 pub use cpu::kv::kv_usage_ratio;
-pub use cpu::optim::SquareSum;
-pub use device::{Device, Devices, LOCAL_RANK};
-pub use engine::{Engine, Loader};
+pub use cpu::loader::Loader;
+pub use cpu::trainer::CpuTrainer;
+pub use decoder::{Cancel, Decoder, FinishedRollout, RolloutId};
+pub use device::{Device, LOCAL_RANK};
+pub use engine::Engine;
 pub use error::EngineError;
-pub use inspect::VisionTrace;
 pub use kernels::int8::int8_kernel;
 pub use kernels::isa::instruction_set;
+pub use quorum_core::HostWeights;
 pub use quorum_core::seed::SampleKey;
 pub use quorum_core::types::{Finish, Sampling};
-pub use trainer::{Objective, Trainer};
+pub use share::Share;
+pub use trainer::{Moments, Objective, Trainer, TrainerSettings, TrainerState};
 pub use types::{AdamW, GenRequest, OptimState, Pack, PackScores, PolicyDist, Sample, StepStats};

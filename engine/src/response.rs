@@ -1,4 +1,4 @@
-//! Responses in the making: whichever backend draws the tokens, they are booked alike.
+//! Responses in the making: books each drawn token, and says when a response ends.
 
 use crate::types::Sample;
 use quorum_core::seed::{SampleKey, Stream};
@@ -6,9 +6,6 @@ use quorum_core::types::{Finish, Sampling, Span};
 
 /// One response.
 pub struct Row {
-    /// The index of its prompt in the request.
-    #[cfg_attr(not(feature = "candle"), allow(dead_code))]
-    pub group: usize,
     pub tokens: Vec<u32>,
     pub finish: Option<Finish>,
     pub spans: Vec<Span>,
@@ -18,9 +15,8 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn new(group: usize, key: &SampleKey) -> Self {
+    pub fn new(key: &SampleKey) -> Self {
         Self {
-            group,
             tokens: Vec::new(),
             finish: None,
             spans: Vec::new(),

@@ -53,12 +53,6 @@ pub fn packs_sharing_images(plan: &Plan, packs: &[Pack], limit: usize) -> Vec<Ra
     cut(lengths.into_iter(), limit).into_iter().map(|part| starts[part.start]..starts[part.end]).collect()
 }
 
-/// Consecutive groups whose prompts have at most `limit` rows together, or a single one.
-#[cfg(feature = "candle")]
-pub fn prompts_within(groups: &[crate::types::GenRequest], limit: usize) -> Vec<Range<usize>> {
-    cut(groups.iter().map(|g| g.prompt.ids.len()), limit)
-}
-
 /// Cuts items of these lengths into consecutive parts of at most `limit`, or a single item.
 fn cut(lengths: impl Iterator<Item = usize>, limit: usize) -> Vec<Range<usize>> {
     let mut parts: Vec<Range<usize>> = Vec::new();

@@ -47,7 +47,7 @@ pub struct Sample {
     pub finish: Finish,
     /// Where other weights took over, ascending.
     pub spans: Vec<Span>,
-    /// The first forbidden token that would have had a quarter of the probability. Only [`crate::Device::Cpu`] tells.
+    /// The first forbidden token that would have had a quarter of the probability. A server does not tell.
     pub blocked: Option<u32>,
 }
 

@@ -3,3 +3,4 @@
 pub mod collective;
 #[cfg(feature = "nccl")]
 pub mod nccl;
+pub mod ranks;

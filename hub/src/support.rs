@@ -27,14 +27,10 @@ pub struct Backends {
 }
 
 impl Backends {
-    /// Takes the devices of each, or `None` where Quorum's own engine is not used.
-    pub fn on(learner: Option<&[String]>, sampler: Option<&[String]>) -> Self {
-        let needed = |devices: Option<&[String]>| match devices {
-            None => Arithmetic::Library,
-            Some(devices) if devices.iter().all(|device| device == "cpu") => Arithmetic::Cpu,
-            Some(_) => Arithmetic::Everywhere,
-        };
-        Self { learner: needed(learner), sampler: needed(sampler) }
+    /// Takes whether each uses Quorum's own engine.
+    pub fn new(learner_is_own: bool, sampler_is_own: bool) -> Self {
+        let needed = |is_own: bool| if is_own { Arithmetic::Cpu } else { Arithmetic::Library };
+        Self { learner: needed(learner_is_own), sampler: needed(sampler_is_own) }
     }
 
     /// Why the backends cannot run the model in `dir`, which the user calls `name`, with a command that would work.
@@ -66,11 +62,10 @@ impl Backends {
             let flags = format!("--workers 1 --engine-url http://127.0.0.1:8000 --engine-launch {launch}");
             words.extend(server.then_some(flags));
         }
-        let limit = if family.arithmetic == Arithmetic::Cpu { " on GPUs" } else { "" };
         let kind = family.model_type;
         let command = words.join(" ");
         Some(format!(
-            "Quorum's own engine does not compute {kind} models{limit}; with PyTorch and vLLM installed \
+            "Quorum's own engine does not compute {kind} models; with PyTorch and vLLM installed \
              (docs/clusters/gpus.md), run:\n  {command}"
         ))
     }

@@ -39,18 +39,16 @@ fn names(dir: &Path) -> Vec<String> {
 fn weights_are_fetched_only_for_backends_that_can_compute_them() {
     let tmp = tempfile::tempdir().unwrap();
     let hub = at(&hub(false).0, tmp.path());
-    let cpu = Some(&[][..]);
     for (learner, sampler, fix) in
-        [(cpu, None, Some("backend=torch")), (None, cpu, Some("--device auto")), (None, None, None)]
+        [(true, false, Some("backend=torch")), (false, true, Some("--device auto")), (false, false, None)]
     {
-        let backends = Backends::on(learner, sampler);
+        let backends = Backends::new(learner, sampler);
         let dir = hub.snapshot(&name("a/model", false), Part::For(backends)).unwrap();
         assert_eq!(dir.join("model.safetensors").exists(), fix.is_none());
         assert!(backends.refusal(&dir, "hf://a/model").unwrap_or_default().ends_with(fix.unwrap_or_default()));
     }
     let qwen = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen3_5"));
-    assert_eq!(Backends::on(cpu, cpu).refusal(qwen, "m"), None);
-    assert!(Backends::on(Some(&["cuda:0".into()]), cpu).refusal(qwen, "m").unwrap().contains("on GPUs"));
+    assert_eq!(Backends::new(true, true).refusal(qwen, "m"), None);
 }
 
 #[test]

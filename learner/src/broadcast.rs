@@ -8,6 +8,7 @@ use quorum_cluster::member::Session;
 use quorum_core::config::Precision;
 use quorum_core::digest::{policy_to_le, weight_size};
 use quorum_core::metric;
+use quorum_engine::HostWeights;
 use quorum_fabric::collective::{CollectiveError, Interrupt, Timeout};
 use quorum_fabric::nccl::{Communicator, Way, broadcast, new_id};
 use quorum_proto::v1;
@@ -37,7 +38,7 @@ impl Broadcaster {
 
     /// Starts a round for a published `version`, if any workers are waiting for one. It returns once the coordinator
     /// has answered, and the weights are then sent by a task on the current Tokio runtime.
-    pub async fn begin(&mut self, session: &Session, weights: &Arc<Vec<f32>>, version: u64) {
+    pub async fn begin(&mut self, session: &Session, weights: &HostWeights, version: u64) {
         if self.current_round.as_ref().is_some_and(|task| !task.is_finished()) {
             tracing::info!(version, "the previous broadcast is still running, so workers download this version");
             return;

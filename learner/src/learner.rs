@@ -222,13 +222,16 @@ impl Learner<'_> {
 
     /// Moves each teacher that is a moving average towards the policy.
     fn update_teachers(&mut self) -> Result<(), LearnerError> {
-        let RunConfig { objective, teacher, run, .. } = &*self.config;
+        let config = self.config.clone();
+        let RunConfig { objective, teacher, run, .. } = &*config;
         if objective.averages() {
-            self.backend.update_teacher(Teacher::Reference, objective.teacher_rate)?;
+            let (backend, cx) = self.backend_and_context();
+            backend.update_teacher(cx, Teacher::Reference, objective.teacher_rate)?;
         }
         if teacher.averages() {
             let rate = teacher_rate(teacher, run.horizon(self.step), self.step);
-            self.backend.update_teacher(Teacher::Average, rate)?;
+            let (backend, cx) = self.backend_and_context();
+            backend.update_teacher(cx, Teacher::Average, rate)?;
         }
         Ok(())
     }

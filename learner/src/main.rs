@@ -36,10 +36,6 @@ fn main() -> ExitCode {
         }
     }
 
-    if options.device.first() == Device::CandleCpu {
-        // SAFETY: no other thread exists yet.
-        unsafe { Device::hold_threads(options.threads.max(1)) };
-    }
     quorum_engine::tune_allocator();
 
     match run_rank(&options) {
@@ -55,7 +51,7 @@ fn main() -> ExitCode {
 }
 
 fn to_exit_code(error: &anyhow::Error, options: &Options) -> ExitCode {
-    let lacks_device = !options.uses_torch() && !options.device.are_built_in();
+    let lacks_device = !options.uses_torch() && options.device.is_cuda();
     match error.downcast_ref::<LearnerError>() {
         Some(LearnerError::TorchMissing(_)) if options.check_device => ExitCode::from(NOT_INSTALLED),
         _ if options.check_device && lacks_device => ExitCode::from(NOT_INSTALLED),
@@ -121,8 +117,8 @@ fn check_backend(options: &Options) -> anyhow::Result<String> {
         return Ok(options.device.describe());
     }
     // Opening a GPU takes memory that an inference server may still hold, so only --check-device does it this early.
-    let devices = if options.check_device { options.device.clone() } else { Device::Cpu.into() };
-    Ok(check_torch(&devices)?)
+    let device = if options.check_device { options.device } else { Device::Cpu };
+    Ok(check_torch(device)?)
 }
 
 /// Joins and trains. If it is fenced and may not carry on, it joins again and starts from the newest checkpoint.

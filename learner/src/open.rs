@@ -1,6 +1,6 @@
 //! Opens a learner from the newest usable checkpoint or the start model, and rolls it back to an earlier checkpoint.
 
-use crate::backend::native::Native;
+use crate::backend::native::{Native, load_cpu_engine};
 use crate::backend::torch::Torch;
 use crate::backend::{Backend, Context};
 use crate::batch::Batch;
@@ -13,7 +13,7 @@ use crate::objective::Rule;
 use crate::options::Options;
 use quorum_core::config::RunConfig;
 use quorum_core::metric;
-use quorum_engine::{AdamW, Device, Devices, PolicyDist};
+use quorum_engine::{AdamW, Device, PolicyDist};
 use quorum_model::{Checkpoint, Partition};
 use quorum_proto::v1;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ impl<'g> Learner<'g> {
 
         let mut learner = Self {
             rule: Rule::from_config(&config.objective),
-            instruction_set: describe_instruction_set(&options.device, &config),
+            instruction_set: describe_instruction_set(options.device, &config),
             config,
             connection,
             model,
@@ -108,7 +108,8 @@ impl<'g> Learner<'g> {
 fn open_backend(cx: Context<'_>, options: &Options) -> Result<Box<dyn Backend>, LearnerError> {
     let adamw = configure_adamw(cx.config);
     let Some(python) = cx.group.python.clone() else {
-        return Ok(Box::new(Native::open(cx, options, adamw)?));
+        let engine = load_cpu_engine(&cx, options)?;
+        return Ok(Box::new(Native::new(engine, &cx, options, adamw)));
     };
     let connection = cx.connection;
     let torch = Torch::open(cx, python, options, adamw).map_err(|error| connection.cause(error))?;
@@ -116,8 +117,8 @@ fn open_backend(cx: Context<'_>, options: &Options) -> Result<Box<dyn Backend>, 
 }
 
 /// Names the instruction set of Quorum's CPU kernels, or returns an empty string if the learner does not use them.
-fn describe_instruction_set(devices: &Devices, config: &RunConfig) -> String {
-    if devices.first() == Device::Cpu && !config.learner.uses_torch() { devices.describe() } else { String::new() }
+fn describe_instruction_set(device: Device, config: &RunConfig) -> String {
+    if device == Device::Cpu && !config.learner.uses_torch() { device.describe() } else { String::new() }
 }
 
 fn configure_adamw(config: &RunConfig) -> AdamW {

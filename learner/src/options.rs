@@ -8,7 +8,7 @@ use quorum_cluster::logging::LogSpec;
 use quorum_cluster::member::{MemberFlags, cores, seconds};
 use quorum_cluster::os::hostname;
 use quorum_core::config::RunConfig;
-use quorum_engine::Devices;
+use quorum_engine::Device;
 use std::time::Duration;
 
 /// Trains the policy of a Quorum run.
@@ -44,12 +44,11 @@ pub struct Options {
     /// Timeout for a collective operation.
     #[arg(long, value_name = "SECONDS", default_value_t = 300.0, help_heading = "Distributed training")]
     pub group_seconds: f64,
-    /// Device: cpu, candle-cpu, cuda:N, or cuda for the local rank's GPU.
-    /// With cuda:0+cuda:1, the model is split across both.
+    /// Device: cpu; with --backend torch also cuda:N, or cuda for the local rank's GPU.
     #[arg(long, value_name = "DEVICE", default_value = "cpu")]
-    pub device: Devices,
+    pub device: Device,
     /// The run's learner.backend, for the checks before joining.
-    /// With torch, GPUs and several ranks need no special build.
+    /// With torch, several ranks need no special build.
     #[arg(long, value_name = "NAME", value_parser = ["native", "torch"], default_value = "native")]
     pub backend: String,
     /// Only say whether this executable can compute on --device here: asked by the coordinator before a run begins.
@@ -117,9 +116,9 @@ impl Options {
         Transport::choose(self.transport, self.device.is_cuda())
     }
 
-    /// Number of the device this rank computes on, or of the first of them.
+    /// Number of the device this rank computes on.
     pub fn device_index(&self) -> usize {
-        self.device.first().ordinal().unwrap_or(0)
+        self.device.ordinal().unwrap_or(0)
     }
 
     pub fn group_timeout(&self) -> Duration {

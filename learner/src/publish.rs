@@ -6,8 +6,8 @@ use crate::learner::{COMMIT_TIMEOUT, RETRY_TIMEOUT};
 use futures::stream;
 use quorum_cluster::member::Session;
 use quorum_core::digest::{policy_to_le, weight_size};
+use quorum_engine::HostWeights;
 use quorum_proto::v1;
-use std::sync::Arc;
 use std::time::Duration;
 
 const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -28,7 +28,7 @@ pub enum Whose {
 pub async fn publish(
     session: &Session,
     whose: Whose,
-    weights: &Arc<Vec<f32>>,
+    weights: &HostWeights,
     version: u64,
     digest: &str,
     timeout: Duration,
@@ -93,7 +93,7 @@ pub async fn commit(session: &Session, request: &v1::CommitRequest) -> Result<()
 fn split_into_chunks(
     session: &Session,
     whose: Whose,
-    weights: Arc<Vec<f32>>,
+    weights: HostWeights,
     version: u64,
     digest: String,
 ) -> impl Iterator<Item = v1::PublishChunk> + Send + use<> {

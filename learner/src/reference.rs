@@ -28,20 +28,13 @@ pub fn packs<'a>(packs: &'a [TrainPack], reader: Reader) -> Vec<Pack<'a>> {
     borrowed
 }
 
-/// Moves a teacher's weights towards the policy's.
-pub fn follow(teacher: &mut [f32], policy: &[f32], rate: f32) {
-    for (teacher, policy) in teacher.iter_mut().zip(policy) {
-        *teacher += rate * (policy - *teacher);
-    }
-}
-
 /// Scores all packs under `weights`.
 ///
 /// # Errors
 /// The engine fails.
-pub fn logprobs(
-    engine: &Engine,
-    weights: &[f32],
+pub fn logprobs<E: Engine>(
+    engine: &E,
+    weights: &E::Weights,
     train: &[TrainPack],
     reader: Reader,
     policy: &PolicyDist,
@@ -55,9 +48,9 @@ pub fn logprobs(
 ///
 /// # Errors
 /// The engine fails.
-pub fn score_step(
-    engine: &Engine,
-    weights: &[f32],
+pub fn score_step<E: Engine>(
+    engine: &E,
+    weights: &E::Weights,
     step: &Packs,
     reader: Reader,
     policy: &PolicyDist,

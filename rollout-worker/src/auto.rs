@@ -6,8 +6,7 @@ use quorum_cluster::logging::notify;
 use quorum_engine::Device;
 
 impl Options {
-    /// Replaces `--device auto` with the flags that it stands for. In a build without CUDA, `cuda:N` means the same for
-    /// that card.
+    /// Replaces `--device auto` with the flags that it stands for. `cuda:N` means the same for that card.
     ///
     /// # Errors
     /// The machine has GPUs, but none can be used, or vLLM is missing.
@@ -15,7 +14,7 @@ impl Options {
         if !self.engine_url.is_empty() || self.check_device {
             return Ok(());
         }
-        let cards = match self.list_ordinals_for_servers() {
+        let cards = match self.device.iter().map(|device| device.ordinal()).collect::<Option<Vec<_>>>() {
             Some(ordinals) => find_named_cards(&ordinals)?,
             None if self.is_auto => find_usable_cards()?,
             None => Vec::new(),
@@ -35,18 +34,10 @@ impl Options {
             let command = gpus::format_server_command(own_command.as_deref(), std::slice::from_ref(card))?;
             self.engine_launch.push(gpus::assign_gpu(&command, Some(&card.uuid)));
         }
-        self.device = vec![Device::Cpu.into()];
+        self.device = vec![Device::Cpu];
         notify(&format!("sampling on {}, with a vLLM server on each", gpus::describe_cards(&cards)));
         self.cards = cards;
         Ok(())
-    }
-
-    /// The numbers of `--device cuda:N,…`, if only servers can compute there.
-    fn list_ordinals_for_servers(&self) -> Option<Vec<usize>> {
-        if self.device.iter().all(|devices| devices.are_built_in()) {
-            return None;
-        }
-        self.device.iter().map(|devices| devices.first().ordinal().filter(|_| devices.count() == 1)).collect()
     }
 
     fn check_without_servers(&self) -> Result<(), String> {

@@ -2,9 +2,9 @@
 //! join the running batch. With partial rollouts, jobs with newer weights join too, and the whole batch continues with
 //! those weights.
 //!
-//! Batches are static with the native GPU engine, on the CPU when responses are limited to 64 tokens, and for the
-//! rewards `judge` and `self_certainty`. When new weights arrive in a partial rollout, the CPU engine keeps its old KV
-//! cache, whereas vLLM recomputes it.
+//! Batches are static on Quorum's own engine when responses are limited to 64 tokens, and for the rewards `judge` and
+//! `self_certainty`. When new weights arrive in a partial rollout, that engine keeps its old KV cache, whereas vLLM
+//! recomputes it.
 
 use crate::engine_actor::{Batching, Job, Task};
 use crate::generator::{Generated, Generator, Prepared, concat_answers};
@@ -14,9 +14,10 @@ use crate::scores::{needs_annotation, share_prefill};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::reward::RewardSource;
 use quorum_core::task::TaskKind;
-use quorum_engine::{Decoder, Engine, GenRequest, Rollout};
+use quorum_engine::{Decoder, Engine, GenRequest, RolloutId, Sample};
 use quorum_proto::wire;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::mpsc::Receiver;
@@ -37,14 +38,28 @@ struct Decoding {
     task: Task,
     kind: TaskKind,
     /// One per augmentation.
-    rollouts: Vec<Rollout>,
+    rollouts: Vec<RolloutId>,
     /// Tokens of its prompts and of all responses at full length.
     max_tokens: usize,
     /// Version that sampled the first tokens.
     first_version: u64,
 }
 
-impl Generator {
+/// The leases that the built-in engine is decoding.
+struct RunningBatch<D> {
+    decoder: D,
+    leases: Vec<Decoding>,
+    /// The samples of the rollouts that wait for the others of their lease.
+    finished: BTreeMap<RolloutId, Vec<Sample>>,
+}
+
+impl<D> RunningBatch<D> {
+    fn new(decoder: D) -> Self {
+        Self { decoder, leases: Vec::new(), finished: BTreeMap::new() }
+    }
+}
+
+impl<E: Engine> Generator<E> {
     /// Chooses the batching mode. Rewards that reread responses, scores and features all need the batch's memory, so
     /// they use whole batches.
     pub(crate) fn batching(&self) -> Batching {
@@ -54,10 +69,11 @@ impl Generator {
         }
 
         let can_swap_weights = match &self.sampler {
-            Sampler::Own(engine) => {
+            Sampler::Contrastive(_) => return Batching::Whole,
+            Sampler::Own(_) => {
                 let is_worthwhile = self.max_response_tokens() > SHORT_RESPONSE_TOKENS || config.rollout.partial;
                 let annotates = config.teacher.scores || config.eval.scores || config.pool.neighbours > 0;
-                if !is_worthwhile || annotates || !engine.batches_continuously() {
+                if !is_worthwhile || annotates {
                     return Batching::Whole;
                 }
                 true
@@ -90,18 +106,25 @@ impl Generator {
     /// Processes jobs until the channel closes.
     pub(crate) fn serve(&self, mut inbox: Receiver<Job>) {
         std::thread::scope(|scope| {
-            let mut waiting_job = inbox.blocking_recv().inspect(|first| self.try_without_forbidding(first));
-            let mut batch = Vec::new();
+            let mut waiting_job = None;
+            let mut batch = None;
             let mut part_size = 0;
             while let Some(job) = waiting_job.take().or_else(|| inbox.blocking_recv()) {
                 let is_annotated = job.tasks.iter().any(|task| needs_annotation(&task.leased.grant));
                 let batching = if is_annotated { Batching::Whole } else { self.batching() };
                 match (batching, &self.sampler) {
-                    (Batching::Whole, Sampler::Own(engine)) if self.should_run_in_parts(engine, &job) => {
-                        self.run_in_parts(job, engine.threads(), &mut part_size)
+                    (Batching::Whole, _) | (_, Sampler::Contrastive(_)) => match self.sampler.count_threads() {
+                        Some(threads) if self.should_run_in_parts(&job) => {
+                            self.run_in_parts(job, threads, &mut part_size)
+                        }
+                        _ => self.run_whole_batch(&job.weights, job.tasks),
+                    },
+                    (_, Sampler::Own(engine)) => {
+                        let mut running = batch.take().unwrap_or_else(|| RunningBatch::new(engine.decoder()));
+                        waiting_job = self.decode(engine, job, &mut running, &mut inbox);
+                        // An idle decoder would hold on to its buffers.
+                        batch = Some(running).filter(|running| !running.leases.is_empty());
                     }
-                    (Batching::Whole, _) => self.run_whole_batch(&job.weights, job.tasks),
-                    (_, Sampler::Own(engine)) => waiting_job = self.decode(engine, job, &mut batch, &mut inbox),
                     (_, Sampler::Served(server)) => {
                         // The server does the batching. The worker's lease capacity bounds the number of these threads.
                         scope.spawn(move || self.run_on_server(server, job));
@@ -111,9 +134,9 @@ impl Generator {
         });
     }
 
-    fn should_run_in_parts(&self, engine: &Engine, job: &Job) -> bool {
+    fn should_run_in_parts(&self, job: &Job) -> bool {
         let is_short = self.max_response_tokens() <= TINY_RESPONSE_TOKENS;
-        is_short && engine.batches_continuously() && job.tasks.iter().all(|task| !task.leased.images.is_empty())
+        is_short && job.tasks.iter().all(|task| !task.leased.images.is_empty())
     }
 
     /// Runs a job as several small batches. `size` is the number of tasks in each, and is adjusted to the time that the
@@ -147,38 +170,42 @@ impl Generator {
     }
 
     /// Empties a batch that cannot be decoded, and runs each of its tasks alone from the start.
-    fn rerun_one_by_one(&self, weights: &Arc<PolicyVersion>, batch: &mut Vec<Decoding>) {
-        // Collecting frees every KV cache before the first task runs.
-        let tasks: Vec<Task> = batch.drain(..).map(|lease| lease.task).collect();
-        for task in tasks {
-            self.run_whole_batch(weights, vec![task]);
+    fn rerun_one_by_one(&self, engine: &E, weights: &Arc<PolicyVersion>, batch: &mut RunningBatch<E::Decoder>) {
+        // This frees every KV cache before the first task runs.
+        let leases = std::mem::replace(batch, RunningBatch::new(engine.decoder())).leases;
+        for lease in leases {
+            self.run_whole_batch(weights, vec![lease.task]);
         }
     }
 
     /// Decodes with the job's weights until the batch is empty or a newer job can take it over.
     /// Returns any job received but not admitted.
-    fn decode(&self, engine: &Engine, job: Job, batch: &mut Vec<Decoding>, inbox: &mut Receiver<Job>) -> Option<Job> {
+    fn decode(
+        &self,
+        engine: &E,
+        job: Job,
+        batch: &mut RunningBatch<E::Decoder>,
+        inbox: &mut Receiver<Job>,
+    ) -> Option<Job> {
         let Job { weights, tasks } = job;
-        let Ok(mut decoder) = engine.decoder(&weights.params) else {
-            self.rerun_one_by_one(&weights, batch);
+        let Ok(loaded) = engine.load(&weights.params) else {
+            self.rerun_one_by_one(engine, &weights, batch);
             self.run_whole_batch(&weights, tasks);
             return None;
         };
-        for rollout in batch.iter_mut().flat_map(|lease| &mut lease.rollouts) {
-            rollout.go_on_by(weights.version);
-        }
+        batch.decoder.begin_span(weights.version);
         // A teacher's weights also have a version number, so the number alone does not identify the policy.
         let is_policy = self.are_partial(&tasks);
-        batch.extend(self.admit(&decoder, &weights, tasks));
+        self.admit(batch, &weights, &loaded, tasks);
 
         let can_join = |job: &mut Job| {
             job.weights.digest == weights.digest || (is_policy && self.accepts_version(job, weights.version))
         };
         let mut waiting_job: Option<Job> = None;
-        while !batch.is_empty() {
-            let rollouts = batch.iter_mut().flat_map(|lease| &mut lease.rollouts);
-            if decoder.advance(rollouts, &|| false).is_err() {
-                self.rerun_one_by_one(&weights, batch);
+        while !batch.leases.is_empty() {
+            match batch.decoder.advance(&loaded, &|| false) {
+                Ok(finished) => batch.finished.extend(finished.into_iter().map(|done| (done.id, done.samples))),
+                Err(_) => self.rerun_one_by_one(engine, &weights, batch),
             }
             self.retire(batch);
 
@@ -186,10 +213,10 @@ impl Generator {
                 waiting_job = inbox.try_recv().ok();
             }
             if let Some(job) = waiting_job.take_if(can_join) {
-                batch.extend(self.admit(&decoder, &weights, job.tasks));
+                self.admit(batch, &weights, &loaded, job.tasks);
             }
             if let Some(job) = &waiting_job
-                && self.can_take_over(job, batch, weights.version)
+                && self.can_take_over(job, &batch.leases, weights.version)
             {
                 break;
             }
@@ -209,24 +236,29 @@ impl Generator {
     }
 
     /// Prefills tasks so that they can join the batch. If that fails, they are answered as a batch of their own.
-    fn admit(&self, decoder: &Decoder, weights: &Arc<PolicyVersion>, tasks: Vec<Task>) -> Vec<Decoding> {
+    fn admit(
+        &self,
+        batch: &mut RunningBatch<E::Decoder>,
+        weights: &Arc<PolicyVersion>,
+        loaded: &E::Weights,
+        tasks: Vec<Task>,
+    ) {
         let (tasks, prepared) = self.prepare_tasks(tasks);
         let mut requests: Vec<GenRequest> = Vec::new();
         for (task, prepared) in tasks.iter().zip(&prepared) {
             requests.extend(self.build_requests(&task.leased.grant, prepared).map(|sample| sample.request));
         }
-        let Ok(rollouts) = decoder.prefill(&requests, &|| tasks.iter().all(Task::is_unwanted)) else {
+        let Ok(rollouts) = batch.decoder.admit(loaded, &requests, &|| tasks.iter().all(Task::is_unwanted)) else {
             drop(prepared);
             self.run_whole_batch(weights, tasks);
-            return Vec::new();
+            return;
         };
 
         let mut rollouts = rollouts.into_iter();
-        let mut admitted = Vec::with_capacity(tasks.len());
         for (task, prepared) in tasks.into_iter().zip(prepared) {
             metrics::prefilled(prepared.tokens());
             let response_tokens = task.leased.grant.samples.len() * prepared.sampling.max_new_tokens as usize;
-            admitted.push(Decoding {
+            batch.leases.push(Decoding {
                 task,
                 kind: prepared.kind,
                 rollouts: rollouts.by_ref().take(prepared.augmentations.len()).collect(),
@@ -234,20 +266,25 @@ impl Generator {
                 first_version: weights.version,
             });
         }
-        admitted
     }
 
     /// Answers finished and cancelled leases, and frees the capacity of responses that have ended.
-    fn retire(&self, batch: &mut Vec<Decoding>) {
-        for cancelled in batch.extract_if(.., |lease| lease.task.is_unwanted()) {
+    fn retire(&self, batch: &mut RunningBatch<E::Decoder>) {
+        let RunningBatch { decoder, leases, finished } = batch;
+        for cancelled in leases.extract_if(.., |lease| lease.task.is_unwanted()) {
+            for id in &cancelled.rollouts {
+                decoder.cancel(*id);
+                finished.remove(id);
+            }
             cancelled.task.answer(Generated::Cancelled);
         }
-        for done in batch.extract_if(.., |lease| lease.rollouts.iter().all(Rollout::is_done)) {
-            let answers = done.rollouts.into_iter().map(|rollout| Ok(rollout.into_samples()));
+        let is_done = |lease: &mut Decoding| lease.rollouts.iter().all(|id| finished.contains_key(id));
+        for done in Vec::from_iter(leases.extract_if(.., is_done)) {
+            let answers = done.rollouts.iter().filter_map(|id| finished.remove(id)).map(Ok);
             self.finish_task(done.task, done.kind, done.first_version, answers);
         }
-        for running in batch {
-            let reserved_tokens = running.rollouts.iter().map(Rollout::reserved).sum();
+        for running in leases {
+            let reserved_tokens = running.rollouts.iter().map(|&id| decoder.count_reserved_tokens(id)).sum();
             running.task.share.shrink(reserved_tokens, running.max_tokens);
         }
     }

@@ -1,10 +1,9 @@
 //! Notices if the model wants to write tokens that are forbidden, because its responses are then not its own.
-//! The CPU engine tells with each sample. Any other sampler answers one prompt once more, with nothing forbidden.
+//! Quorum's own engine tells with each sample. A server answers one prompt once more, with nothing forbidden.
 
-use crate::engine_actor::Job;
 use crate::generator::Generator;
 use crate::sampler::{SampleRequest, Sampler};
-use quorum_engine::{Device, Sample};
+use quorum_engine::{Engine, Sample};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -55,30 +54,10 @@ impl BlockedTokens {
     }
 }
 
-impl Generator {
-    /// `None` for a server.
-    fn find_device(&self) -> Option<Device> {
-        let Sampler::Own(engine) = &self.sampler else { return None };
-        Some(engine.devices().first())
-    }
-
+impl<E: Engine> Generator<E> {
     pub(crate) fn count_blocked_tokens(&self, samples: &[Sample]) {
-        if self.find_device() == Some(Device::Cpu) {
+        if matches!(self.sampler, Sampler::Own(_)) {
             self.blocked.count(samples.iter().map(|sample| sample.blocked));
-        }
-    }
-
-    /// The trial of our own engine on a GPU. The job itself reports whatever goes wrong.
-    pub(crate) fn try_without_forbidding(&self, job: &Job) {
-        if self.find_device().is_some_and(|device| device != Device::Cpu)
-            && let Some(task) = job.tasks.first()
-            && let Ok(prepared) = self.prepare(&task.leased)
-            && let Some(usual) = self.build_requests(&task.leased.grant, &prepared).next()
-            && let Some(trial) = self.blocked.begin_trial(&usual)
-            && let Ok([Ok(samples)]) =
-                self.sampler.generate(&job.weights, vec![trial], &|| task.is_unwanted()).as_deref()
-        {
-            self.blocked.count_trial(samples, &self.forbidden);
         }
     }
 }

@@ -5,9 +5,9 @@ use crate::error::PromptError;
 use crate::generator::{Generated, Generator, GroupResult, Prepared};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::group::Group;
-use quorum_engine::Pack;
+use quorum_engine::{Engine, Pack};
 
-impl Generator {
+impl<E: Engine> Generator<E> {
     /// Records the mean self-certainty of each response that gets a reward, one group at a time.
     pub(crate) fn add_self_certainty(
         &self,

@@ -4,7 +4,7 @@ use crate::error::PromptError;
 use crate::generator::{Generated, Generator, LeasedPrompt, Prepared};
 use crate::sampler::SampleError;
 use quorum_core::task::TaskKind;
-use quorum_engine::{Engine, EngineError};
+use quorum_engine::{CpuEngine, Engine, EngineError};
 use quorum_proto::v1;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::PoisonError;
@@ -15,9 +15,9 @@ const MAX_CACHED_CAPTIONS: usize = 4096;
 /// Caption embeddings, keyed by token ids.
 pub(crate) type Captions = HashMap<Vec<u32>, Vec<f32>>;
 
-impl Generator {
+impl<E: Engine> Generator<E> {
     /// Returns one answer per lease: the candidates' logits minus their maximum, and the image's embedding as features.
-    pub(crate) fn score_captions(&self, engine: &Engine, work: &[LeasedPrompt]) -> Vec<Generated> {
+    pub(crate) fn score_captions(&self, engine: &CpuEngine, work: &[LeasedPrompt]) -> Vec<Generated> {
         let prepared = self.prepare_all(work);
         let mut captions = self.captions.lock().unwrap_or_else(PoisonError::into_inner);
         let embedded = embed_captions(engine, work, &mut captions).and_then(|()| embed_images(engine, &prepared));
@@ -43,7 +43,7 @@ impl Generator {
     /// Answers one lease from the embedding of its image.
     fn score_image(
         &self,
-        engine: &Engine,
+        engine: &CpuEngine,
         grant: &v1::LeaseGrant,
         kind: TaskKind,
         image: Vec<f32>,
@@ -63,7 +63,7 @@ impl Generator {
 }
 
 /// Embeds the leases' captions that are not yet in `captions`, and adds them.
-fn embed_captions(engine: &Engine, work: &[LeasedPrompt], captions: &mut Captions) -> Result<(), EngineError> {
+fn embed_captions(engine: &CpuEngine, work: &[LeasedPrompt], captions: &mut Captions) -> Result<(), EngineError> {
     let candidates = work.iter().flat_map(|leased| &leased.grant.candidates);
     let needed: BTreeSet<&[u32]> = candidates.map(|candidate| &candidate.tokens[..]).collect();
     if captions.len() > MAX_CACHED_CAPTIONS {
@@ -79,7 +79,7 @@ fn embed_captions(engine: &Engine, work: &[LeasedPrompt], captions: &mut Caption
 }
 
 /// Returns the image embeddings of the usable prompts.
-fn embed_images(engine: &Engine, prepared: &[Result<Prepared, PromptError>]) -> Result<Vec<Vec<f32>>, EngineError> {
+fn embed_images(engine: &CpuEngine, prepared: &[Result<Prepared, PromptError>]) -> Result<Vec<Vec<f32>>, EngineError> {
     let originals = prepared.iter().flatten().filter_map(|prepared| prepared.augmentations.get(&0));
     let images: Vec<_> = originals.flat_map(|original| &original.prompt.images).collect();
     engine.embed_images(&images)

@@ -7,6 +7,7 @@ use crate::generator::{Generated, Generator, LeasedPrompt};
 use crate::load::LOAD;
 use quorum_cluster::member::Cancellations;
 use quorum_cluster::weights::PolicyVersion;
+use quorum_engine::Engine;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -104,7 +105,7 @@ impl EngineHandle {
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub fn start(generator: Generator) -> Result<Self, WorkerError> {
+    pub fn start(generator: Generator<impl Engine>) -> Result<Self, WorkerError> {
         let (handle, inbox) = Self::with_inbox(generator.batching());
         std::thread::Builder::new()
             .name("engine".into())

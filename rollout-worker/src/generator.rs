@@ -18,7 +18,7 @@ use quorum_core::task::TaskKind;
 use quorum_core::types::{Completion, Sampling, Span};
 use quorum_core::vote;
 use quorum_data::Scene;
-use quorum_engine::{EngineError, GenRequest, PolicyDist, Sample};
+use quorum_engine::{CpuEngine, Engine, EngineError, GenRequest, PolicyDist, Sample};
 use quorum_model::{Checkpoint, EncodedPrompt};
 use quorum_proto::{v1, wire};
 use std::collections::BTreeMap;
@@ -109,8 +109,8 @@ pub(crate) struct AugmentedPrompt {
 }
 
 /// Samples groups with one run's model and settings.
-pub struct Generator {
-    pub(crate) sampler: Sampler,
+pub struct Generator<E = CpuEngine> {
+    pub(crate) sampler: Sampler<E>,
     pub(crate) checkpoint: Arc<Checkpoint>,
     pub(crate) config: Arc<RunConfig>,
     /// The tokens that are never sampled.
@@ -123,12 +123,12 @@ pub struct Generator {
     pub(crate) blocked: Arc<BlockedTokens>,
 }
 
-impl Generator {
+impl<E: Engine> Generator<E> {
     /// Creates a generator that samples the run's model on an engine or a server.
-    pub fn new(checkpoint: Arc<Checkpoint>, config: Arc<RunConfig>, sampler: impl Into<Sampler>) -> Self {
+    pub fn new(checkpoint: Arc<Checkpoint>, config: Arc<RunConfig>, sampler: impl Into<Sampler<E>>) -> Self {
         let sampler = sampler.into();
         let blocked = match &sampler {
-            Sampler::Own(_) => Arc::default(),
+            Sampler::Own(_) | Sampler::Contrastive(_) => Arc::default(),
             Sampler::Served(served) => served.blocked.clone(),
         };
         let forbidden = checkpoint.processor.forbidden_tokens();
@@ -153,9 +153,7 @@ impl Generator {
         work: &[LeasedPrompt],
         cancel: &(dyn Fn() -> bool + Sync),
     ) -> Vec<Generated> {
-        if let Sampler::Own(engine) = &self.sampler
-            && self.checkpoint.processor.is_contrastive()
-        {
+        if let Sampler::Contrastive(engine) = &self.sampler {
             return self.score_captions(engine, work);
         }
 

@@ -10,7 +10,7 @@ use quorum_core::group::Group;
 use quorum_core::judge;
 use quorum_core::seed::SampleKey;
 use quorum_core::types::{Finish, Sampling};
-use quorum_engine::{GenRequest, Sample};
+use quorum_engine::{Engine, GenRequest, Sample};
 use quorum_model::EncodedPrompt;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ struct JudgePrompt<'a> {
     samples: Vec<SampleKey>,
 }
 
-impl Generator {
+impl<E: Engine> Generator<E> {
     /// Records the policy's score for each response.
     /// The built-in engine has memory planned for one group at a time; a server takes all at once.
     pub(crate) fn judge(

@@ -14,10 +14,6 @@ use std::time::Instant;
 
 fn main() -> ExitCode {
     let options = Options::from_command_line();
-    if options.device.iter().any(|d| d.first() == quorum_engine::Device::CandleCpu) {
-        // SAFETY: no other thread exists yet.
-        unsafe { quorum_engine::Device::hold_threads(options.threads()) };
-    }
     quorum_engine::tune_allocator();
 
     match start(options) {

@@ -25,7 +25,7 @@ pub async fn start(page: &PageOptions) -> Result<String, WorkerError> {
 /// Otherwise rates would miss a counter's first event.
 pub fn register_worker(name: &str) {
     let _ = NAME.set(name.to_owned());
-    metric::announce(&[("candle", cfg!(feature = "candle")), ("cuda", cfg!(feature = "cuda"))]);
+    metric::announce(&[("nccl", cfg!(feature = "nccl"))]);
     for reason in ["stop", "length", "error", "cancelled"] {
         metric::ROLLOUT_COMPLETIONS.with([reason]).increment(0);
     }

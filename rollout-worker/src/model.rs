@@ -11,7 +11,7 @@ use crate::sampler::{Sampler, ServerKind};
 use bytes::Bytes;
 use quorum_cluster::member::Session;
 use quorum_cluster::weights::{Both, ContentError, Sink, Stream, fetch_blob, fetch_frozen, report_frozen};
-use quorum_engine::{Device, Devices, Engine, EngineError, Loader};
+use quorum_engine::{CpuEngine, EngineError, Loader};
 use quorum_model::memo::Memo;
 use quorum_model::{Checkpoint, FeatureCache, FrozenSink, Partition};
 use std::collections::BTreeMap;
@@ -54,9 +54,9 @@ impl Model {
         cache: &RelayCache,
     ) -> Result<Vec<Sampler>, WorkerError> {
         if self.checkpoint.processor.is_contrastive() {
-            // Neither servers nor the CUDA backend support contrastive models.
-            let engines = self.engines(session, &[Device::Cpu.into()], options.threads(), cache).await?;
-            return Ok(engines.into_iter().map(Sampler::from).collect());
+            // Servers do not support contrastive models.
+            let engines = self.engines(session, 1, options.threads(), cache).await?;
+            return Ok(engines.into_iter().map(Sampler::Contrastive).collect());
         }
 
         if session.reply.other_model && !options.engine_url.is_empty() && !options.launches_any_model() {
@@ -64,9 +64,7 @@ impl Model {
                 "this voter runs on Quorum's own engine, because the servers hold the start model; to serve each \
                  model, use --device auto, or {{model}} in --engine-launch"
             );
-            let can_use_devices = options.device.iter().all(|devices| devices.check().is_ok());
-            let devices = if can_use_devices { options.device.clone() } else { vec![Device::Cpu.into()] };
-            let engines = self.engines(session, &devices, options.threads(), cache).await?;
+            let engines = self.engines(session, options.device.len(), options.threads(), cache).await?;
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
 
@@ -76,26 +74,26 @@ impl Model {
             return Err(WorkerError::Unserved(reason));
         }
         if options.engine_url.is_empty() {
-            let engines = self.engines(session, &options.device, options.threads(), cache).await?;
+            let engines = self.engines(session, options.device.len(), options.threads(), cache).await?;
             return Ok(engines.into_iter().map(Sampler::from).collect());
         }
         self.start_servers(session, options).await
     }
 
-    /// Builds an engine on each device. The frozen weights are fetched once, loaded tensor by tensor, and relayed.
+    /// Builds `count` engines. The frozen weights are fetched once, loaded tensor by tensor, and relayed.
     ///
     /// # Errors
     /// Weights that cannot be fetched, settings that do not fit the model, shapes the engine does not support.
     pub async fn engines(
         &self,
         session: &Session,
-        devices: &[Devices],
+        count: usize,
         threads: usize,
         cache: &RelayCache,
-    ) -> Result<Vec<Engine>, WorkerError> {
+    ) -> Result<Vec<CpuEngine>, WorkerError> {
         let bf16 = session.reply.frozen_bf16;
         let parts = &self.partition(session)?;
-        let new_loaders = || self.create_loaders(session, parts, devices, threads);
+        let new_loaders = || self.create_loaders(session, parts, count, threads);
         if parts.frozen.total() == 0 {
             return finish_loading(new_loaders()?);
         }
@@ -138,13 +136,13 @@ impl Model {
         &self,
         session: &Session,
         parts: &Partition,
-        devices: &[Devices],
+        count: usize,
         threads: usize,
     ) -> Result<Vec<Loader>, EngineError> {
         let bf16 = session.reply.frozen_bf16;
         let mut loaders = Vec::new();
-        for devices in devices {
-            let loader = Engine::loader_on(devices.clone(), &self.checkpoint.config, parts.clone(), bf16, threads);
+        for _ in 0..count {
+            let loader = CpuEngine::loader(&self.checkpoint.config, parts.clone(), bf16, threads);
             let cache = FeatureCache::configured(&session.config.cache);
             let loader = loader?.with_digest(&session.reply.frozen_digest, Memo::new(&session.config.cache));
             let loader = loader.with_cache(cache).with_int8(session.config.model.int8);
@@ -179,7 +177,7 @@ impl Model {
     }
 }
 
-fn finish_loading(loaders: Vec<Loader>) -> Result<Vec<Engine>, WorkerError> {
+fn finish_loading(loaders: Vec<Loader>) -> Result<Vec<CpuEngine>, WorkerError> {
     loaders.into_iter().map(|loader| Ok(loader.finish()?)).collect()
 }
 

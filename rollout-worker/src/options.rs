@@ -8,10 +8,9 @@ use quorum_cluster::foreign::to_id;
 use quorum_cluster::gpus::{AUTO, Card, MODEL_PLACEHOLDER};
 use quorum_cluster::logging::LogSpec;
 use quorum_cluster::member::{MemberFlags, cores};
-use quorum_engine::{Device, Devices, EngineError};
+use quorum_engine::{Device, EngineError};
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::sync::LazyLock;
 
 /// Samples responses and votes for a Quorum run. Workers can join and leave at any time.
@@ -21,10 +20,10 @@ use std::sync::LazyLock;
 pub struct Options {
     #[command(flatten)]
     pub member: MemberFlags,
-    /// With auto, start a vLLM server for the run's model on each GPU. Otherwise, comma-separated devices with one
-    /// engine each: cpu, candle-cpu or cuda:N. With cuda:0+cuda:1, one model is split across both.
-    #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu", value_parser = parse_devices)]
-    pub device: Vec<Devices>,
+    /// With auto, start a vLLM server for the run's model on each GPU. A list such as cuda:0,cuda:1 names the GPUs.
+    /// With cpu, Quorum's own engine samples.
+    #[arg(long, value_name = "DEVICE", value_delimiter = ',', default_value = "cpu", value_parser = parse_device)]
+    pub device: Vec<Device>,
     /// Whether `--device` is `auto`, which `device` holds as the CPU.
     #[arg(skip)]
     pub is_auto: bool,
@@ -88,8 +87,8 @@ pub(crate) fn host() -> String {
     to_id(&quorum_cluster::os::hostname())
 }
 
-fn parse_devices(text: &str) -> Result<Devices, <Devices as FromStr>::Err> {
-    if text == AUTO { Ok(Device::Cpu.into()) } else { text.parse() }
+fn parse_device(text: &str) -> Result<Device, String> {
+    if text == AUTO { Ok(Device::Cpu) } else { text.parse() }
 }
 
 fn parse_url(text: &str) -> Result<String, String> {
@@ -163,13 +162,13 @@ impl Options {
         self.engine_dir.clone().unwrap_or_else(std::env::temp_dir)
     }
 
-    /// Refuses devices that this executable or this machine does not have, or that are named twice.
+    /// Refuses devices that this executable or this machine does not have.
     ///
     /// # Errors
     /// Names the device and what is missing.
     pub fn check_devices(&self) -> Result<(), EngineError> {
         if self.engine_url.is_empty() {
-            self.check_engine_devices()?;
+            self.device.iter().try_for_each(|device| device.check())?;
         }
 
         let Some(device) = self.engine_nccl else { return Ok(()) };
@@ -180,25 +179,9 @@ impl Options {
         usable.map_err(|reason| EngineError::Unavailable { device: format!("cuda:{device} of --engine-nccl"), reason })
     }
 
-    /// Checks the devices of the built-in engines.
-    fn check_engine_devices(&self) -> Result<(), EngineError> {
-        for (index, devices) in self.device.iter().enumerate() {
-            let earlier = &self.device[..index];
-            let is_taken = |device: &&Device| earlier.iter().any(|other| other.all().contains(device));
-            if devices.is_cuda()
-                && let Some(device) = devices.all().iter().find(is_taken)
-            {
-                let reason = "it is named twice; one engine fills a GPU".to_owned();
-                return Err(EngineError::Unavailable { device: device.to_string(), reason });
-            }
-            devices.check()?;
-        }
-        Ok(())
-    }
-
     /// Returns the ordinal of the first CUDA device, which receives weight broadcasts; 0 if there is none.
     pub fn first_device(&self) -> usize {
-        self.device.iter().flat_map(|devices| devices.all()).find_map(|device| device.ordinal()).unwrap_or(0)
+        self.device.iter().find_map(|device| device.ordinal()).unwrap_or(0)
     }
 
     /// Backends, devices and instruction set, for the record of the run.

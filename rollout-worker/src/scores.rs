@@ -6,7 +6,7 @@ use crate::metrics;
 use crate::sampler::{SampleError, Sampler};
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::UNSCORED;
-use quorum_engine::{EngineError, Pack};
+use quorum_engine::{Engine, EngineError, Pack};
 use quorum_model::EncodedPrompt;
 use quorum_proto::v1;
 
@@ -28,7 +28,7 @@ pub(crate) fn needs_annotation(grant: &v1::LeaseGrant) -> bool {
     grant.features || !grant.candidates.is_empty()
 }
 
-impl Generator {
+impl<E: Engine> Generator<E> {
     /// Adds scores and features to the groups whose leases request them.
     pub(crate) fn annotate(
         &self,
@@ -101,7 +101,7 @@ impl Generator {
             packs.push(Pack { prompt: leases[index].prompt, completions });
         }
 
-        let results = engine.score(&weights.params, &packs, &self.policy(1.0))?;
+        let results = engine.score(&engine.load(&weights.params)?, &packs, &self.policy(1.0))?;
         for (&index, pack) in scored.iter().zip(results) {
             metrics::prefilled(leases[index].prompt.ids.len());
             scores[index] = pack.logprobs.iter().map(|tokens| tokens.iter().sum()).collect();
@@ -117,7 +117,7 @@ impl Generator {
             return Ok(Vec::new());
         }
 
-        let embeddings = engine.image_features(&weights.params, &Vec::from_iter(&prompt.images))?;
+        let embeddings = engine.image_features(&engine.load(&weights.params)?, &Vec::from_iter(&prompt.images))?;
         let width = self.checkpoint.config.text.hidden_size;
         let tokens = embeddings.len() / width;
         let column_mean = |column: usize| {

@@ -8,7 +8,7 @@ use crate::load::LOAD;
 use crate::weights::WeightsKey;
 use quorum_cluster::weights::{Fetched, PolicyVersion, Stream};
 use quorum_core::RunConfig;
-use quorum_engine::{Engine, Pack};
+use quorum_engine::{CpuEngine, Pack};
 use quorum_model::Checkpoint;
 use quorum_proto::v1;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) fn model() -> Arc<Checkpoint> {
 }
 
 pub(crate) fn version(version: u64, params: Vec<f32>) -> Arc<PolicyVersion> {
-    Arc::new(PolicyVersion { version, params, digest: format!("v{version}") })
+    Arc::new(PolicyVersion { version, params: params.into(), digest: format!("v{version}") })
 }
 
 fn config(set: &str) -> RunConfig {
@@ -31,7 +31,7 @@ fn config(set: &str) -> RunConfig {
 
 fn generator(set: &str) -> (Generator, Arc<PolicyVersion>) {
     let model = model();
-    let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+    let engine = CpuEngine::new(&model.config, model.layout.clone(), 1).unwrap();
     let params = model.load_weights().unwrap();
     (Generator::new(model, Arc::new(config(set)), engine), version(0, params))
 }

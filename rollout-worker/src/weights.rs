@@ -108,7 +108,7 @@ impl WeightStore {
     fn get_or_evict(&mut self, session: &Session, key: WeightsKey) -> Option<Arc<PolicyVersion>> {
         if session.reply.sample_only {
             let digest = session.reply.frozen_digest.clone();
-            return Some(Arc::new(PolicyVersion { version: 0, params: Vec::new(), digest }));
+            return Some(Arc::new(PolicyVersion { version: 0, params: Default::default(), digest }));
         }
         if let Some(weights) = self.held.get(&key) {
             return Some(weights.clone());

@@ -70,7 +70,7 @@ pub async fn run_on(
     if options.relay_dir.is_some() && relay.url.is_empty() {
         tracing::warn!("--relay-dir has no effect without --relay HOST:PORT");
     }
-    if !options.engine_url.is_empty() && options.device.iter().any(|devices| devices.is_cuda()) {
+    if !options.engine_url.is_empty() && options.device.iter().any(|device| device.is_cuda()) {
         tracing::warn!("--device does not choose the GPUs of the servers of --engine-url, which do the sampling");
     }
     let mut join = join_options(&options, metrics_address, &relay);

@@ -62,10 +62,7 @@ pub fn executables() -> &'static Path {
         let folder = own.ancestors().nth(2).unwrap_or_else(|| panic!("{own:?} is not TARGET/PROFILE/deps/NAME"));
         let name = folder.file_name().and_then(|name| name.to_str());
         let profile = name.filter(|name| *name != "debug").unwrap_or("test");
-        // The tests enable this feature, so with it `cargo test --workspace` has already built the executables.
-        build
-            .args(["build", "--quiet", "--profile", profile, "--features", "quorum-engine/candle"])
-            .current_dir(repository());
+        build.args(["build", "--quiet", "--profile", profile]).current_dir(repository());
         let of_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
         std::env::vars_os()
             .filter(|(name, _)| name.to_str().is_some_and(of_package))

@@ -70,7 +70,7 @@ impl Scene {
         }
         let params = test_params(version);
         self.cluster.publish(version, &params);
-        self.broadcaster.begin(&self.session, &Arc::new(params.clone()), version).await;
+        self.broadcaster.begin(&self.session, &params.clone().into(), version).await;
         // Leases come later in a run, too: after the commit.
         tokio::time::sleep(Duration::from_millis(500)).await;
         params

@@ -61,7 +61,7 @@ async fn a_thousand_damaged_transfers_leave_no_mixed_version() {
         });
         let got = child.get(version).await.unwrap();
         assert!(got.version == version, "version {version} is mixed");
-        assert!(got.params == params, "version {version} is mixed");
+        assert!(got.params[..] == params, "version {version} is mixed");
         assert_eq!(got.digest, sha256_hex(&f32_to_le(&params)));
         match last_delivery(&cluster, "child").transport {
             "relay" => relayed += 1,
@@ -81,7 +81,7 @@ async fn a_hanging_relay_costs_its_deadline_and_a_cut_one_nothing() {
     cluster.publish(1, &test_params(1, VALUES));
     parent.get(1).await.unwrap();
     let began = Instant::now();
-    assert_eq!(child.get(1).await.unwrap().params, test_params(1, VALUES));
+    assert_eq!(child.get(1).await.unwrap().params[..], test_params(1, VALUES));
     let seconds = began.elapsed().as_secs_f64();
     assert!((1.0..3.0).contains(&seconds), "it took {seconds} s with a deadline of 1 s");
 
@@ -91,7 +91,7 @@ async fn a_hanging_relay_costs_its_deadline_and_a_cut_one_nothing() {
     parent.proxy.as_ref().unwrap().set(Fault::Cut(1_500_000));
     let mut late = cluster.join("late", None).await.unwrap();
     let began = Instant::now();
-    assert_eq!(late.get(2).await.unwrap().params, test_params(2, VALUES));
+    assert_eq!(late.get(2).await.unwrap().params[..], test_params(2, VALUES));
     assert!(began.elapsed() < Duration::from_secs(1), "a broken connection is seen at once");
 }
 
@@ -107,9 +107,9 @@ async fn a_killed_relay_is_replaced_in_the_middle_of_a_stream() {
     cluster.publish(1, &test_params(1, VALUES));
     first.get(1).await.unwrap();
     let killed = second.proxy.take();
-    let second = tokio::spawn(async move { second.get(1).await.map(|w| w.params == test_params(1, VALUES)) });
+    let second = tokio::spawn(async move { second.get(1).await.map(|w| w.params[..] == test_params(1, VALUES)) });
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let third = tokio::spawn(async move { third.get(1).await.map(|w| w.params == test_params(1, VALUES)) });
+    let third = tokio::spawn(async move { third.get(1).await.map(|w| w.params[..] == test_params(1, VALUES)) });
     tokio::time::sleep(Duration::from_millis(700)).await;
     // As by SIGKILL, connections end at once, and the coordinator does not know yet.
     drop(killed);
@@ -187,12 +187,12 @@ async fn a_liar_is_found_out_named_and_not_asked_again() {
 
     let victim = cluster.join("victim", None).await.unwrap();
     let got = fetch(&victim.session).await.unwrap();
-    assert_eq!(got.weights.params, test_params(1, VALUES));
+    assert_eq!(got.weights.params[..], test_params(1, VALUES));
     let failed: Vec<_> = got.delivery.failed.iter().map(|f| (f.caller_id.as_str(), f.reason.as_str())).collect();
     assert_eq!(failed, [("liar", "checksum")]);
     got.report(&victim.session, 0.1).await;
     let mut next = cluster.join("next", None).await.unwrap();
-    assert_eq!(next.get(1).await.unwrap().params, test_params(1, VALUES));
+    assert_eq!(next.get(1).await.unwrap().params[..], test_params(1, VALUES));
     assert_ne!(last_delivery(&cluster, "next").source, "liar");
 }
 
@@ -221,7 +221,7 @@ async fn differences_travel_through_relays_and_late_joiners_get_the_whole() {
             cluster.publish(version, &test_params(version, VALUES));
             for client in &mut clients {
                 assert!(
-                    client.get(version).await.unwrap().params == rounded(version),
+                    client.get(version).await.unwrap().params[..] == rounded(version),
                     "{precision}, version {version}"
                 );
                 let Whence { transport, source, .. } = last_delivery(&cluster, &client.id);
@@ -243,7 +243,7 @@ async fn differences_travel_through_relays_and_late_joiners_get_the_whole() {
             }
         }
         let mut late = cluster.join("late", None).await.unwrap();
-        assert!(late.get(3).await.unwrap().params == rounded(3));
+        assert!(late.get(3).await.unwrap().params[..] == rounded(3));
         let Whence { transport, source, .. } = last_delivery(&cluster, "late");
         assert_eq!((transport, source.is_empty()), ("relay", false), "the whole, from a worker that got a difference");
     }

@@ -119,8 +119,13 @@ fn should_take_gpus(cli: &Cli) -> bool {
 
 /// Only `plan` takes the description of another machine, such as `auto:8xH100-80GB`.
 fn check_device_names(devices: &[String], is_plan: bool) -> anyhow::Result<()> {
-    let is_known = |name: &str| ["cpu", "candle-cpu", "cuda", AUTO].contains(&name) || parse_ordinal(name).is_some();
-    for device in devices.iter().filter(|device| !device.split('+').all(is_known)) {
+    let is_known = |name: &str| ["cpu", "cuda", AUTO].contains(&name) || parse_ordinal(name).is_some();
+    for device in devices.iter().filter(|device| !is_known(device)) {
+        ensure!(
+            !device.contains("+cuda"),
+            "--device {device}: to split a model, give --engine-url and an --engine-launch with `vllm serve \
+             --tensor-parallel-size`"
+        );
         let is_description = Gpus::read(device.trim_start_matches("auto:")).is_some();
         if is_description && is_plan {
             continue;

@@ -128,13 +128,10 @@ impl RunOptions {
             notify(&format!("note: --int8 has no effect: {reason}"));
         }
 
-        let devices = self.devices();
         let trains_on_own_engine = trains && !config.learner.uses_torch();
         // Remote workers may sample through inference servers, so their backend is unknown.
         let samples_on_own_engine = !self.samples_on_servers() && (self.workers > 0 || !trains);
-        let learner = trains_on_own_engine.then_some(&devices.learner[..]);
-        let sampler = samples_on_own_engine.then_some(&devices.workers[..]);
-        Ok(hub::fetched(config, Part::For(Backends::on(learner, sampler)))?)
+        Ok(hub::fetched(config, Part::For(Backends::new(trains_on_own_engine, samples_on_own_engine)))?)
     }
 
     /// Says why no vision tower computes in 8 bits; `None` if one does.

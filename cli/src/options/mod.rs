@@ -120,8 +120,8 @@ pub struct RunOptions {
     /// Timeout for a collective operation of the ranks. Default: 300, plus the time to write a checkpoint at 50 MB/s.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub group_seconds: Option<u64>,
-    /// With auto, use this machine's GPUs through vLLM and PyTorch, with settings that fit them. Otherwise, devices to
-    /// assign in turn, e.g. cuda:0,cuda:1; cuda:0+cuda:1 splits one model across both. Default: the CPU, or auto
+    /// With auto, use this machine's GPUs through vLLM and PyTorch, with settings that fit them. A list such as
+    /// cuda:0,cuda:1 names the GPUs. Default: the CPU, or auto
     /// for `train` without --recipe or --config if vLLM is installed.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub device: Vec<String>,

@@ -66,8 +66,7 @@ async fn a_damaged_checkpoint_is_passed_only_when_that_is_asked_for() {
 
 /// A learner on a GPU. With `other`, it computes different weights.
 async fn on_gpu(c: &Coordinator, dir: &Path, other: bool) -> Learner {
-    let request =
-        v1::JoinRequest { instruction_set: "candle cuda:0".into(), ..fake::join(v1::Role::Learner, "learner") };
+    let request = v1::JoinRequest { instruction_set: "cuda:0".into(), ..fake::join(v1::Role::Learner, "learner") };
     let mut learner = Learner::join_as(&c.url, request, dir).await.unwrap();
     learner.wrong_from = other.then_some(0);
     learner

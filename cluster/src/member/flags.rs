@@ -109,9 +109,8 @@ impl MemberFlags {
         #[cfg(feature = "nccl")]
         let served = quorum_fabric::nccl::usable(device);
         #[cfg(not(feature = "nccl"))]
-        let served = Err::<(), _>(format!(
-            "this executable has no NCCL for device {device}: build it with --features cuda,nccl"
-        ));
+        let served =
+            Err::<(), _>(format!("this executable has no NCCL for device {device}: build it with --features nccl"));
         served.map_err(|e| ClientError::Fabric { name: name.clone(), reason: e.to_string() })
     }
 

@@ -10,6 +10,7 @@ use super::locate::{Delivery, Located, Stream, locate, report};
 use super::transfer::{Sink, damaged, transfer};
 use crate::member::{ClientError, Session};
 use bytes::Bytes;
+use quorum_core::HostWeights;
 use quorum_core::config::Precision;
 use quorum_core::digest::{ShardedSha256, policy_from_le, policy_to_le, weight_size};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 pub struct PolicyVersion {
     pub version: u64,
     /// The trainable weights.
-    pub params: Vec<f32>,
+    pub params: HostWeights,
     /// SHA-256 hex of their little-endian bytes in the precision they are published in.
     pub digest: String,
 }
@@ -92,7 +93,7 @@ pub async fn fetch_into(
     };
     let version = stream.version().unwrap_or_default();
     let digest = located.weights_digest;
-    Ok(Fetched { weights: PolicyVersion { version, params: Vec::new(), digest }.into(), stream, delivery })
+    Ok(Fetched { weights: PolicyVersion { version, params: HostWeights::default(), digest }.into(), stream, delivery })
 }
 
 /// Fetches the `elements` weights at `version` of a teacher that has separate weights.
@@ -204,7 +205,7 @@ impl Assembly {
         if self.params.len() != self.elements || !self.rest.is_empty() {
             return Err(ContentError::Incomplete { have: self.params.len(), wanted: self.elements });
         }
-        Ok(PolicyVersion { version: self.version, params: self.params, digest: located.weights_digest.clone() })
+        Ok(PolicyVersion { version: self.version, params: self.params.into(), digest: located.weights_digest.clone() })
     }
 }
 
@@ -277,7 +278,7 @@ mod tests {
                 bytes.chunks(size).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
             }
             let weights = assembly.finish(&located(Stream::Whole(3), 84, &params, &[]), None).unwrap();
-            assert_eq!((&weights.params, weights.digest), (&params, params_digest(&params)));
+            assert_eq!((&weights.params[..], weights.digest), (&params[..], params_digest(&params)));
         }
     }
 
@@ -294,11 +295,11 @@ mod tests {
             let mut assembly = Assembly::new(3, old.len(), Precision::F32);
             assembly.begin(stream, bytes.len() as u64, "").unwrap();
             bytes.chunks(77).for_each(|part| assembly.add(&Bytes::copy_from_slice(part)).unwrap());
-            let base = PolicyVersion { version: 2, params: base.to_vec(), digest: params_digest(base) };
+            let base = PolicyVersion { version: 2, params: base.to_vec().into(), digest: params_digest(base) };
             assembly.finish(located, Some(&base))
         };
         let right = located(stream, bytes.len(), &new, &old);
-        assert_eq!(apply(&old, &right).unwrap().params, new);
+        assert_eq!(apply(&old, &right).unwrap().params[..], new[..]);
         assert!(apply(&new, &right).unwrap_err().to_string().contains("other weights"));
         assert!(apply(&old, &located(stream, bytes.len(), &old, &old)).unwrap_err().to_string().contains("SHA-256"));
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// Commands that build the learner with the required feature.
 const BUILD_MPI: &str =
     "apt-get install openmpi-bin libopenmpi-dev libclang-dev && cargo build --release -p quorum-learner --features mpi";
-const BUILD_NCCL: &str = "deploy/cuda/build.sh (features cuda and nccl)";
+const BUILD_NCCL: &str = "cargo build --release -p quorum-learner --features nccl";
 
 /// How ranks talk to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,8 +141,6 @@ mod tests {
         assert_eq!(Transport::choose(2, &[]), Transport::Mpi);
         assert_eq!(Transport::choose(2, &devices("cpu")), Transport::Mpi);
         assert_eq!(Transport::choose(2, &devices("cuda:0,cuda:1")), Transport::Nccl);
-        // Each rank on two devices.
-        assert_eq!(Transport::choose(2, &devices("cuda:0+cuda:1,cuda:2+cuda:3")), Transport::Nccl);
     }
 
     #[test]

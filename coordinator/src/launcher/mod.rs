@@ -15,7 +15,6 @@ pub use launch::{Launch, LaunchError};
 pub use plan::{Devices, LaunchSpec, check, plan};
 pub use plan::{check_run, check_workers, executable, plan_workers};
 pub use probe::CHECK;
-pub use probe::has_native_cuda;
 
 use child::Child;
 use std::collections::BTreeMap;

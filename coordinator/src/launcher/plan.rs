@@ -142,9 +142,9 @@ pub fn plan_workers(spec: &LaunchSpec) -> Result<Vec<Launch>, LaunchError> {
 /// Names what is missing.
 pub fn check(workers: u32, ranks: u32, devices: &Devices) -> Result<(), LaunchError> {
     let learner = executable("learner")?;
-    Transport::choose(ranks, &devices.learner).check(&learner, ranks, &devices.learner)?;
     check_workers(workers, devices)?;
-    devices.for_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))
+    devices.for_learner(ranks).iter().try_for_each(|device| computes_on(&learner, device))?;
+    Transport::choose(ranks, &devices.learner).check(&learner, ranks, &devices.learner)
 }
 
 /// As [`check`], for the run's learner backend.

@@ -21,11 +21,6 @@ pub(super) fn features(program: &Path) -> Result<Vec<String>, LaunchError> {
     Ok(named(&version))
 }
 
-/// Whether Quorum's own engine can compute on this machine's first GPU.
-pub fn has_native_cuda() -> bool {
-    super::executable("rollout-worker").and_then(|worker| computes_on(&worker, "cuda:0")).is_ok()
-}
-
 /// Checks that `program` can use `devices`, written as for its `--device`.
 ///
 /// # Errors

@@ -59,7 +59,7 @@ impl Actor {
     /// Whether the learner uses Quorum's own CPU kernels, which are bitwise reproducible.
     fn is_exact(&self, learner: &str) -> bool {
         !self.inputs.config.learner.uses_torch()
-            && self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("candle"))
+            && self.state.members().any(|(id, member)| id == learner && !member.instruction_set.starts_with("cuda"))
     }
 
     /// Rebuilds all state that is derived from the ledger.

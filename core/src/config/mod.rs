@@ -200,7 +200,7 @@ impl RunConfig {
             ),
             (
                 learner_on_gpu && !self.learner.uses_torch(),
-                "--colocate on GPUs needs --set learner.backend=torch, because the native learner keeps its GPU memory",
+                "--colocate on GPUs needs --set learner.backend=torch, because Quorum's own engine needs a CPU",
             ),
         ];
         reasons.into_iter().find_map(|(holds, reason)| (holds && self.cluster.colocate).then_some(reason))

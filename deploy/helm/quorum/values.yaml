@@ -5,7 +5,7 @@ fullnameOverride: ""
 
 image:
   repository: quorum
-  # Empty = cpu, or cuda where GPUs are asked for; torch for a learner with that backend.
+  # Empty = cpu, or torch for a learner with that backend.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
@@ -41,9 +41,9 @@ coordinator:
   tolerations: []
 
 learner:
-  # native, or torch for PyTorch's FSDP2. Only the NetworkPolicy protects the traffic between ranks.
+  # native, or torch for PyTorch's FSDP2, which GPUs imply. Only the NetworkPolicy protects the traffic between ranks.
   backend: native
-  # Ranks of all pods together. More than one native rank needs GPUs, for NCCL.
+  # Ranks of all pods together. More than one needs torch.
   ranks: 1
   # GPUs of each pod, with one rank each; 0 = one rank on the processor.
   # Give a pod all that it may use of a node: between pods there is only TCP.
@@ -57,7 +57,7 @@ learner:
 
 workers:
   replicas: 2
-  # GPUs of each worker, one engine each; 0 = the processor.
+  # GPUs of each worker's vLLM; 0 = the processor.
   gpus: 0
   # vLLM in each worker's pod, which samples in its place on all of its GPUs together: their number must divide the
   # model's heads (deploy/README.md).

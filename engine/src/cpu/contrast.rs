@@ -2,11 +2,11 @@
 //! Each depends on its own input alone, bit for bit, whatever else is in the batch.
 
 use crate::cpu::block::{Rows, keep};
+use crate::cpu::engine::CpuEngine;
 use crate::cpu::forward::Workspace;
 use crate::cpu::projector::take_rows;
 use crate::cpu::tape::Keep;
 use crate::cpu::weights::Weights;
-use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::kernels::buffer::Buffer;
 use crate::kernels::norm::add_assign;
@@ -16,13 +16,14 @@ use crate::plan::frozen_tower::Embeddings;
 use crate::plan::vision_rows::{VisionRows, run};
 use crate::plan::{Block, Plan, VisionPlan};
 use crate::schedule::side_by_side;
+use quorum_core::HostWeights;
 use quorum_model::EncodedImage;
 
 /// Rows that pass the layers together: enough to outweigh reading the weights, and few enough to stay in the
 /// processor's cache.
 const BATCH_ROWS: usize = 512;
 
-impl Engine {
+impl CpuEngine {
     fn contrast(&self) -> Result<(&Contrast, &VisionPlan), EngineError> {
         let both = self.plan.contrast.as_ref().zip(self.plan.vision.as_ref());
         both.ok_or_else(|| EngineError::Request("the model is not a contrastive one".into()))
@@ -76,7 +77,7 @@ impl Engine {
         texts: impl Iterator<Item = &'a [f32]>,
     ) -> Result<Vec<f32>, EngineError> {
         let contrast = self.contrast()?.0;
-        let panels = self.pool.panels(&self.plan, &[], 1)?;
+        let panels = self.pool.panels(&self.plan, &HostWeights::default(), 1)?;
         let w = panels.weights(&[]);
         let scale = f64::from(w.vector(&contrast.log_scale)[0]).exp();
         let bias = contrast.bias.as_ref().map_or(0.0, |bias| f64::from(w.vector(bias)[0]));
@@ -90,7 +91,7 @@ impl Engine {
         rows: usize,
         embed: impl Fn(&Weights, &[T], &mut Workspace) -> Result<Vec<f32>, EngineError> + Sync,
     ) -> Embeddings {
-        let panels = self.pool.panels(&self.plan, &[], 1)?;
+        let panels = self.pool.panels(&self.plan, &HostWeights::default(), 1)?;
         let size = (BATCH_ROWS / rows).min(items.len().div_ceil(self.threads)).max(1);
         let batches = Vec::from_iter(items.chunks(size));
         let all = side_by_side(self.threads, batches.len(), |i| {

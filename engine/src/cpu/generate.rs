@@ -2,12 +2,14 @@
 //! leaves with its memory when it ends. A row's tokens and log-probs are a function of weights, prompt and sample key
 //! alone.
 
+use crate::cpu::engine::CpuEngine;
 use crate::cpu::forward::{Reach, Workspace};
 use crate::cpu::head::Policy;
 use crate::cpu::kv::{OwnKv, PrefixKv};
-use crate::cpu::pool::{PackedWeights, lock};
+use crate::cpu::pool::lock;
 use crate::cpu::step::{Living, Prefix, StepBuffers};
-use crate::engine::Engine;
+use crate::cpu::weights::Weights;
+use crate::decoder::{Cancel, Decoder, FinishedRollout, RolloutId};
 use crate::error::EngineError;
 use crate::kernels::attention::{Heads, Run};
 use crate::kernels::threads::with_threads;
@@ -18,18 +20,20 @@ use crate::response::Row;
 use crate::sampling::DrawScratch;
 use crate::schedule::{Shards, packs_sharing_images, side_by_side};
 use crate::types::{GenRequest, Pack, Sample};
+use quorum_core::HostWeights;
 use quorum_core::footprint::ROWS;
 use quorum_core::parallel::parallel;
 use quorum_core::types::Span;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 /// Tokens that each of several shards decodes before the rows are shared anew.
 const BURST: usize = 8;
 
-/// The responses to one prompt, in the making. Dropping it gives them up.
-pub struct Rollout {
+/// The responses to one prompt, in the making.
+struct Rollout {
     /// Retained while any row is still decoding.
     prefix: Option<Prefix>,
     /// In the order of the keys; keys and values of those that live.
@@ -38,25 +42,19 @@ pub struct Rollout {
 
 impl Rollout {
     /// Whether every response has ended.
-    pub fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.prefix.is_none()
     }
 
     /// Most tokens whose keys and values it will hold from now on: the prompt's, and the longest response for each row
     /// that lives.
-    pub fn reserved(&self) -> usize {
+    fn reserved(&self) -> usize {
         let living = self.rows.iter().filter(|(_, kv)| kv.is_some()).count();
         self.prefix.as_ref().map_or(0, |p| p.kv.len + living * p.sampling.max_new_tokens as usize)
     }
 
-    /// Notes that a decoder of other weights goes on with the responses that live.
-    /// They keep the keys and values that the old ones made.
-    pub fn go_on_by(&mut self, version: u64) {
-        self.living().for_each(|Living { row, .. }| row.spans.push(Span { start: row.tokens.len() as u32, version }));
-    }
-
-    /// The responses in the order of their keys; before [`Self::is_done`], cut off where they are.
-    pub fn into_samples(self) -> Vec<Sample> {
+    /// The responses in the order of their keys.
+    fn into_samples(self) -> Vec<Sample> {
         self.rows.into_iter().map(|(row, _)| row.into()).collect()
     }
 
@@ -105,56 +103,30 @@ fn gather_rows<'a>(prompt: &[Run], all: &'a [f32], ld: usize) -> Cow<'a, [f32]> 
     }
 }
 
-/// Samples by one version of the weights; made by [`Engine::decoder`].
-pub struct Decoder<'a> {
-    engine: &'a Engine,
-    params: &'a [f32],
-    panels: Arc<PackedWeights>,
+/// The batch of a [`CpuEngine`].
+pub struct CpuDecoder {
+    engine: CpuEngine,
+    rollouts: BTreeMap<RolloutId, Rollout>,
+    admitted: u64,
     /// One a shard.
     steps: Vec<StepBuffers>,
 }
 
-impl<'a> Decoder<'a> {
-    pub(crate) fn new(engine: &'a Engine, params: &'a [f32]) -> Result<Self, EngineError> {
-        let panels = engine.pool.panels(&engine.plan, params, engine.threads)?;
-        Ok(Self { engine, params, panels, steps: Vec::new() })
+impl CpuDecoder {
+    pub(crate) fn new(engine: CpuEngine) -> Self {
+        Self { engine, rollouts: BTreeMap::new(), admitted: 0, steps: Vec::new() }
     }
 
-    /// Reads prompts and draws the first token of each response: a rollout a request, in order. Adjacent requests with
-    /// the same prompt, such as a greedy and a sampled one, share its prefill, and those that begin with the same
-    /// images share theirs.
-    ///
-    /// # Errors
-    /// A request that does not fit the model, logits that are not finite, or [`EngineError::Cancelled`].
-    pub fn prefill(
-        &self,
-        requests: &[GenRequest],
-        cancel: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Vec<Rollout>, EngineError> {
-        let Engine { plan, pool, threads, .. } = self.engine;
-        let (policies, last) = self.engine.check_requests(requests)?;
-        let rope = pool.rope(plan, last);
-        let parts = prefill_batches(plan, requests, *threads);
-        let read = |i: usize| {
-            if cancel() {
-                return Err(EngineError::Cancelled);
-            }
-            let requests = &requests[parts[i].clone()];
-            let policies = &policies[parts[i].clone()];
-            pool.with_workspace(|ws| self.read(requests, policies, &rope, ws))
-        };
-        Ok(side_by_side(*threads, parts.len(), read)?.into_iter().flatten().collect())
-    }
-
+    /// Reads prompts and draws the first token of each response.
     fn read(
         &self,
+        weights: &Weights,
         requests: &[GenRequest],
         policies: &[Policy],
         rope: &Arc<RopeTable>,
         ws: &mut Workspace,
     ) -> Result<Vec<Rollout>, EngineError> {
         let plan = &*self.engine.plan;
-        let weights = self.panels.weights(self.params);
         let mut batch = TokenBatch { sharing: Sharing::Images, ..TokenBatch::default() };
         let mut packs = Vec::with_capacity(requests.len());
         for (pack, alike) in requests.chunk_by(same_prompt).enumerate() {
@@ -163,7 +135,7 @@ impl<'a> Decoder<'a> {
         }
         let runs: Vec<_> = batch.packs.iter().filter_map(|p| p.prefix).collect();
         let mut kv: Vec<PrefixKv> = runs.iter().map(|_| PrefixKv::default()).collect();
-        plan.forward(&weights, &batch, ws, Reach::PREFILL, &mut |layer, mixed| {
+        plan.forward(weights, &batch, ws, Reach::PREFILL, &mut |layer, mixed| {
             let block = &plan.blocks[layer];
             let ld = block.geometry().ld();
             for (i, (kv, pack)) in kv.iter_mut().zip(&batch.packs).enumerate() {
@@ -186,10 +158,9 @@ impl<'a> Decoder<'a> {
         let runs: Vec<_> = packs.iter().map(|&pack| runs[pack]).collect();
         for (policies, runs) in policies.chunks(plan.chunk()).zip(runs.chunks(plan.chunk())) {
             let last: Vec<f32> = runs.iter().flat_map(|r| &ws.x[(r.start + r.len - 1) * d..][..d]).copied().collect();
-            plan.sampling_rows(&weights, &last, runs.len(), &mut ws.head);
+            plan.sampling_rows(weights, &last, runs.len(), &mut ws.head);
             for (k, (policy, kv)) in policies.iter().cloned().zip(kv.by_ref()).enumerate() {
-                let group = rollouts.len();
-                let request = &requests[group];
+                let request = &requests[rollouts.len()];
                 let sampling = request.sampling;
                 let stop = request.policy.stop.clone();
                 let next_position = request.prompt.next_position;
@@ -198,7 +169,7 @@ impl<'a> Decoder<'a> {
                 let limit = (sampling.max_new_tokens as usize).saturating_sub(1);
                 let first = ws.head.read(k, plan.head.n_out, &prefix.policy)?;
                 let begin = |key| {
-                    let mut row = Row::new(group, key);
+                    let mut row = Row::new(key);
                     prefix.draw(&mut row, first, &mut scratch);
                     (row, Some(prefix.kv.fork(heads, limit)))
                 };
@@ -209,21 +180,42 @@ impl<'a> Decoder<'a> {
         rollouts.iter_mut().for_each(Rollout::release);
         Ok(rollouts)
     }
+}
 
-    /// Decodes all living rows of these rollouts, which a decoder of this engine began, in one batch: one token, or up
-    /// to eight where the rows are many. `cancel` is polled once per token.
-    ///
-    /// # Errors
-    /// Logits that are not finite, or [`EngineError::Cancelled`]. None of the rollouts can be used any more.
-    pub fn advance<'r>(
+impl Decoder<HostWeights> for CpuDecoder {
+    fn admit(
         &mut self,
-        rollouts: impl IntoIterator<Item = &'r mut Rollout>,
-        cancel: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(), EngineError> {
-        let Engine { plan, pool, threads, .. } = self.engine;
-        let weights = self.panels.weights(self.params);
-        let mut rollouts: Vec<&mut Rollout> = rollouts.into_iter().collect();
-        let rows: Vec<Living> = rollouts.iter_mut().flat_map(|r| r.twins_together()).collect();
+        weights: &HostWeights,
+        requests: &[GenRequest],
+        cancel: &Cancel,
+    ) -> Result<Vec<RolloutId>, EngineError> {
+        let CpuEngine { plan, pool, threads, .. } = &self.engine;
+        let panels = pool.panels(plan, weights, *threads)?;
+        let (policies, last) = self.engine.check_requests(requests)?;
+        let rope = pool.rope(plan, last);
+        let parts = prefill_batches(plan, requests, *threads);
+        let read = |i: usize| {
+            if cancel() {
+                return Err(EngineError::Cancelled);
+            }
+            let requests = &requests[parts[i].clone()];
+            let policies = &policies[parts[i].clone()];
+            pool.with_workspace(|ws| self.read(&panels.weights(weights), requests, policies, &rope, ws))
+        };
+        let rollouts = side_by_side(*threads, parts.len(), read)?;
+
+        let ids = Vec::from_iter((self.admitted..).take(requests.len()).map(RolloutId));
+        self.admitted += ids.len() as u64;
+        self.rollouts.extend(ids.iter().copied().zip(rollouts.into_iter().flatten()));
+        Ok(ids)
+    }
+
+    /// Decodes one token, or up to [`BURST`] where the rows are many.
+    fn advance(&mut self, weights: &HostWeights, cancel: &Cancel) -> Result<Vec<FinishedRollout>, EngineError> {
+        let CpuEngine { plan, pool, threads, .. } = &self.engine;
+        let panels = pool.panels(plan, weights, *threads)?;
+        let weights = panels.weights(weights);
+        let rows: Vec<Living> = self.rollouts.values_mut().flat_map(Rollout::twins_together).collect();
         let twins: Vec<usize> = rows.chunk_by(Living::is_twin).map(<[_]>::len).collect();
         let Shards { rows: share, inner } =
             Shards::new(twins.len(), *threads, plan.hidden(), plan.sizes.panels + plan.sizes.frozen_panels);
@@ -249,15 +241,31 @@ impl<'a> Decoder<'a> {
                 Ok(())
             })
         })?;
-        rollouts.into_iter().for_each(Rollout::release);
-        Ok(())
+
+        self.rollouts.values_mut().for_each(Rollout::release);
+        let finished = self.rollouts.extract_if(.., |_, rollout| rollout.is_done());
+        Ok(finished.map(|(id, rollout)| FinishedRollout { id, samples: rollout.into_samples() }).collect())
+    }
+
+    fn cancel(&mut self, id: RolloutId) {
+        self.rollouts.remove(&id);
+    }
+
+    fn count_reserved_tokens(&self, id: RolloutId) -> usize {
+        self.rollouts.get(&id).map_or(0, Rollout::reserved)
+    }
+
+    fn begin_span(&mut self, version: u64) {
+        for Living { row, .. } in self.rollouts.values_mut().flat_map(Rollout::living) {
+            row.spans.push(Span { start: row.tokens.len() as u32, version });
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::PolicyDist;
+    use crate::{Engine, PolicyDist, Trainer};
     use quorum_core::{SampleKey, Sampling, TaskKind};
     use quorum_model::Checkpoint;
 
@@ -265,8 +273,8 @@ mod tests {
     fn adjacent_requests_share_a_prefill_and_sample_as_they_do_alone() {
         let model =
             Checkpoint::open(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/qwen3_text").as_ref()).unwrap();
-        let weights = model.load_weights().unwrap();
-        let engine = Engine::new(&model.config, model.layout.clone(), 2).unwrap();
+        let weights = HostWeights::from(model.load_weights().unwrap());
+        let engine = CpuEngine::new(&model.config, model.layout.clone(), 2).unwrap();
         let prompts = ["one", "one", "one", "two"].map(|text| model.processor.encode_prompt(text, &[]).unwrap());
         let request = |(prompt, temperature)| GenRequest {
             prompt,
@@ -275,8 +283,10 @@ mod tests {
             policy: PolicyDist { temperature, ..PolicyDist::unmasked() },
         };
         let requests: Vec<_> = prompts.iter().zip([0.0, 0.7, 1.3, 0.7]).map(request).collect();
-        let rollouts = engine.decoder(&weights).unwrap().prefill(&requests, &|| false).unwrap();
-        let sharers: Vec<_> = rollouts.iter().map(|r| Arc::strong_count(&r.prefix.as_ref().unwrap().kv)).collect();
+        let mut decoder = engine.decoder();
+        decoder.admit(&weights, &requests, &|| false).unwrap();
+        let sharers: Vec<_> =
+            decoder.rollouts.values().map(|r| Arc::strong_count(&r.prefix.as_ref().unwrap().kv)).collect();
         assert_eq!(sharers, [3, 3, 3, 1]);
         let generate = |requests| engine.generate(&weights, requests, &|| false).unwrap();
         assert_eq!(generate(&requests[..]), requests.chunks(1).flat_map(generate).collect::<Vec<_>>());
@@ -287,8 +297,8 @@ mod tests {
         for family in ["smolvlm", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "internvl"] {
             let dir = format!("{}/../tests/fixtures/{family}", env!("CARGO_MANIFEST_DIR"));
             let model = Checkpoint::open(dir.as_ref()).unwrap();
-            let weights = model.load_weights().unwrap();
-            let engine = Engine::new(&model.config, model.layout.clone(), 2).unwrap();
+            let weights = HostWeights::from(model.load_weights().unwrap());
+            let engine = CpuEngine::new(&model.config, model.layout.clone(), 2).unwrap();
             let encode = |(text, shade): (&str, u8)| {
                 let image = image::RgbImage::from_fn(60, 56, |x, y| [x as u8, y as u8, shade].into());
                 model.processor.encode_prompt(text, &[image]).unwrap()
@@ -313,9 +323,9 @@ mod tests {
             assert_eq!(score(&packs[..]), Vec::from_iter(packs.chunks(1).flat_map(score)), "{family}");
 
             let compute_gradient = |questions| {
-                let mut trainer = crate::Trainer::new(engine.clone(), 2, crate::AdamW::default());
+                let mut trainer = crate::CpuTrainer::new(engine.clone(), 2, crate::AdamW::default());
                 let weigh = |pack: usize, _: &crate::PackScores| vec![vec![1.0 + pack as f32; 3], vec![-1.0; 3]];
-                let scores = trainer.accumulate_by_question(&weights, &packs, questions, &policy, &weigh).unwrap();
+                let scores = trainer.backward(&weights, &packs, questions, &policy, &weigh).unwrap();
                 assert_eq!(scores, score(&packs[..]), "{family}");
                 trainer.gradient().to_vec()
             };

@@ -42,7 +42,7 @@ impl SquareSum {
     }
 
     /// For another process to go on from.
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(self) -> Vec<u8> {
         self.0.iter().flat_map(|x| x.to_le_bytes()).collect()
     }
 

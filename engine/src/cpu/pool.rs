@@ -4,14 +4,13 @@ use crate::cpu::forward::Workspace;
 use crate::cpu::store::{Frozen, Table};
 use crate::cpu::weights::Weights;
 use crate::error::EngineError;
-use crate::kernels::isa::simd;
 use crate::kernels::numbers::{Element, Numbers, through_bf16};
 use crate::kernels::threads::all;
 use crate::plan::rope_table::RopeTable;
 use crate::plan::{Matrix, Plan};
 use quorum_core::config::Precision;
 use quorum_core::footprint::LARGE_PARAMS;
-use quorum_core::parallel::each;
+use quorum_core::{HostWeights, WeightsId};
 use quorum_model::Partition;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -58,7 +57,7 @@ pub struct Pool {
     workspaces: Arc<Workspaces>,
     rope: Mutex<Option<Arc<RopeTable>>>,
     /// Most recently used last.
-    panels: Mutex<Vec<(u128, Arc<PackedWeights>)>>,
+    panels: Mutex<Vec<(WeightsId, Arc<PackedWeights>)>>,
 }
 
 /// A poisoned lock only means that some thread panicked while holding a cache; every cache is valid at every moment.
@@ -104,15 +103,14 @@ impl Pool {
         }
     }
 
-    /// Returns the panels of `params`, packing them again only if the contents changed.
-    pub fn panels(&self, plan: &Plan, params: &[f32], threads: usize) -> Result<Arc<PackedWeights>, EngineError> {
+    /// Returns the panels of `params`, and packs them unless that version was among the last.
+    pub fn panels(&self, plan: &Plan, params: &HostWeights, threads: usize) -> Result<Arc<PackedWeights>, EngineError> {
         let expected = plan.sizes.trainable;
         if params.len() != expected {
             return Err(EngineError::BufferLength { what: "the parameter buffer", found: params.len(), expected });
         }
-        let print = fingerprint(params);
         let mut cached = lock(&self.panels);
-        let panels = match cached.iter().position(|(p, _)| *p == print) {
+        let panels = match cached.iter().position(|(id, _)| *id == params.id()) {
             Some(i) => cached.remove(i).1,
             None => {
                 // Reuse the least recently used buffers if they have no other reader.
@@ -123,7 +121,7 @@ impl Pool {
                 Arc::new(self.pack(plan, params, buffer, threads))
             }
         };
-        cached.push((print, panels.clone()));
+        cached.push((params.id(), panels.clone()));
         Ok(panels)
     }
 
@@ -160,51 +158,4 @@ fn fill<T: Element>(matrices: &[&Matrix], params: &[f32], panels: &mut [T], thre
             m.pack(params, out);
         }
     });
-}
-
-simd! {
-    /// Hashes every element into 32 lanes. A single change always alters the result, and several changes collide with
-    /// probability 2⁻³² per lane.
-    fn mix(params: &[f32], lanes: &mut [u32; 32]) {
-        let chunks = params.chunks_exact(32);
-        let rest = chunks.remainder();
-        for c in chunks {
-            for l in 0..32 {
-                lanes[l] = (lanes[l] ^ c[l].to_bits()).wrapping_mul(0x9E37_79B1).rotate_left(13);
-            }
-        }
-        for (l, x) in rest.iter().enumerate() {
-            lanes[l] = (lanes[l] ^ x.to_bits()).wrapping_mul(0x85EB_CA6B).rotate_left(11);
-        }
-    }
-}
-
-/// Elements that one thread mixes.
-const PART: usize = 1 << 24;
-
-/// A non-cryptographic 128-bit fingerprint that distinguishes weight versions.
-/// It is needed on every call, so large buffers use all cores.
-pub fn fingerprint(params: &[f32]) -> u128 {
-    if params.len() <= PART {
-        return mixed(params);
-    }
-    let parts: Vec<&[f32]> = params.chunks(PART).collect();
-    // A part whose thread panicked would be mixed again.
-    let prints = each(&parts, |part| Some(mixed(part)), || None);
-    let fold = |h: u128, (print, part): (Option<u128>, &&[f32])| {
-        (h ^ print.unwrap_or_else(|| mixed(part)))
-            .wrapping_mul(0x2360_ED05_1FC6_5DA4_4385_DF64_9FCC_F645)
-            .rotate_left(47)
-    };
-    prints.into_iter().zip(&parts).fold(params.len() as u128, fold)
-}
-
-fn mixed(params: &[f32]) -> u128 {
-    let mut lanes = [0x1234_5678u32; 32];
-    mix(params, &mut lanes);
-    let mut h = params.len() as u128;
-    for l in lanes {
-        h = (h ^ u128::from(l)).wrapping_mul(0x2360_ED05_1FC6_5DA4_4385_DF64_9FCC_F645).rotate_left(47);
-    }
-    h
 }

@@ -1,8 +1,8 @@
 //! A vision tower that is not trained: it runs on one image or tile at a time, so its output depends on nothing else
 //! and can be cached.
 
-use crate::device::{Device, Devices};
 use crate::error::EngineError;
+use crate::kernels::isa::instruction_set;
 use crate::kernels::numbers::Element;
 use crate::plan::VisionPlan;
 use quorum_model::feature_cache::{FeatureCache, Key};
@@ -127,7 +127,6 @@ pub struct TowerLoader {
     pub cache: Option<Arc<FeatureCache>>,
     /// Whether matrices are held as bf16.
     bf16: bool,
-    backend: String,
     tensors: BTreeMap<String, Option<Key>>,
     known: Option<KnownWeights>,
 }
@@ -143,18 +142,13 @@ struct KnownWeights {
 
 impl TowerLoader {
     /// `None` if the model has no tower, or any of it is trained.
-    pub fn new(model: &ModelConfig, parts: &Partition, bf16: bool, devices: &Devices) -> Option<Self> {
+    pub fn new(model: &ModelConfig, parts: &Partition, bf16: bool) -> Option<Self> {
         let config = model.vision.clone()?;
         let frozen = |name: &str| {
             (parts.frozen.get(name).is_some() && parts.adapter(name).is_none()).then(|| (name.to_owned(), None))
         };
         let tensors = model.spec().vision_names().into_iter().map(frozen).collect::<Option<_>>()?;
-        // The GPUs of a machine share their entries.
-        let backend = match devices.first() {
-            Device::Cuda(_) => format!("cuda {:?}", parts.precision),
-            first => Devices::from(first).describe(),
-        };
-        Some(Self { config, cache: None, bf16, backend, tensors, known: None })
+        Some(Self { config, cache: None, bf16, tensors, known: None })
     }
 
     pub fn recall_hashes(&mut self, digest: &str, parts: &Partition, memo: Memo) {
@@ -197,9 +191,10 @@ impl TowerLoader {
 
     /// The tower, computing in 8 bits or not.
     pub fn build(&self, int8: bool) -> FrozenTower {
-        let Self { config, backend, .. } = self;
+        let config = &self.config;
+        let isa = instruction_set();
         let arithmetic = if int8 { INT8_ARITHMETIC } else { ARITHMETIC };
-        let to_key = |hashes| blake3::hash(format!("{arithmetic} {backend} {config:?} {hashes}").as_bytes());
+        let to_key = |hashes| blake3::hash(format!("{arithmetic} {isa} {config:?} {hashes}").as_bytes());
         let cache = self.cache.clone().zip(self.list_hashes().map(to_key));
         let weights_digest = self.known.as_ref().map(|known| known.digest.clone());
         FrozenTower { config: config.clone(), cache, weights_digest, passes: AtomicU64::new(0) }
@@ -209,7 +204,7 @@ impl TowerLoader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Engine;
+    use crate::{CpuEngine, Engine, HostWeights};
     use quorum_model::{Checkpoint, FrozenSource};
     use std::path::Path;
 
@@ -222,9 +217,9 @@ mod tests {
             let image = model.processor.image_processor().unwrap().encode(&image).unwrap();
             let parts = Partition::all_frozen(model.layout.clone());
             let source = FrozenSource::new(model.stored().unwrap(), &parts);
-            let mut loader = Engine::loader(&model.config, parts, false, 1).unwrap().with_int8(int8);
+            let mut loader = CpuEngine::loader(&model.config, parts, false, 1).unwrap().with_int8(int8);
             source.visit(|e, tensor| loader.put(&e.name, &tensor).map_err(Box::<dyn std::error::Error>::from)).unwrap();
-            for x in loader.finish().unwrap().image_features(&[], &[&image]).unwrap() {
+            for x in loader.finish().unwrap().image_features(&HostWeights::default(), &[&image]).unwrap() {
                 hasher.update(&x.to_le_bytes());
             }
         }

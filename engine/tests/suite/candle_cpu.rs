@@ -1,4 +1,4 @@
-//! The `cpu` backend against the candle reference: log-probs, entropies and the gradients of every tensor on random
+//! The CPU engine against the candle reference: log-probs, entropies and the gradients of every tensor on random
 //! packs.
 //!
 //! The two share no code below the request types: candle runs every completion as a sequence of its own and
@@ -11,7 +11,7 @@ use itertools::Itertools;
 use candle_support::{Rng, device, fixture::Fixture, max_abs_diff, pack, policy, random_completions, random_factors};
 use candle_support::{random_prompt, random_weights, small_text, small_vl, worst_tensor};
 use oracle::CandleModel;
-use quorum_engine::{AdamW, Engine, Pack, PolicyDist, Trainer};
+use quorum_engine::{AdamW, CpuEngine, CpuTrainer, Pack, PolicyDist};
 use quorum_model::{EncodedPrompt, Layout, ModelConfig};
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ impl Case {
 fn check(what: &str, config: &ModelConfig, layout: &Arc<Layout>, params: &[f32], cases: &[Case], policy: &PolicyDist) {
     let candle = CandleModel::new(config, layout.clone(), params, &device()).unwrap();
     let packs: Vec<Pack> = cases.iter().map(|case| pack(&case.prompt, &case.completions)).collect();
-    let mut trainer = Trainer::new(Engine::new(config, layout.clone(), 2).unwrap(), 2, AdamW::default());
-    let scores = trainer.accumulate(params, &packs, policy, &|i, _| cases[i].factors.clone()).unwrap();
+    let mut trainer = CpuTrainer::new(CpuEngine::new(config, layout.clone(), 2).unwrap(), 2, AdamW::default());
+    let scores = trainer.accumulate(&params.to_vec().into(), &packs, policy, &|i, _| cases[i].factors.clone()).unwrap();
 
     let mut expected = vec![0.0f32; layout.total()];
     let mut worst_score = 0.0f32;

@@ -4,7 +4,7 @@
 
 use crate::common;
 
-use quorum_engine::Engine;
+use quorum_engine::CpuEngine;
 use quorum_model::{Checkpoint, EncodedPrompt};
 use safetensors::SafeTensors;
 use safetensors::tensor::{Dtype, TensorView, serialize_to_file};
@@ -94,8 +94,8 @@ fn logits(checkpoint: &Checkpoint, ids: &[u32]) -> Vec<f32> {
         next_position: n,
         images: Vec::new(),
     };
-    let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
-    let all = engine.logits(&checkpoint.load_weights().unwrap(), &prompt).unwrap();
+    let engine = CpuEngine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
+    let all = engine.logits(&checkpoint.load_weights().unwrap().into(), &prompt).unwrap();
     all[all.len() - checkpoint.config.text.vocab_size..].to_vec()
 }
 

@@ -3,7 +3,7 @@
 use crate::common;
 
 use common::{bits, fixture, frozen};
-use quorum_engine::{Device, Engine};
+use quorum_engine::CpuEngine;
 use quorum_model::{AlphaMode, Checkpoint, EncodedImage, FeatureCache, to_rgb};
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ fn ids_embeddings_and_logits_are_those_of_transformers() {
     for family in ["siglip", "clip"] {
         let model = Checkpoint::open(&fixture(family)).unwrap();
         assert!(model.stored().unwrap().notes().is_empty(), "every tensor is read");
-        let engine = frozen(Device::Cpu, &model, &model.load_weights().unwrap(), None);
+        let engine = frozen(&model, &model.load_weights().unwrap(), None);
         let caption = |text: &Value| model.processor.encode_caption(&text.as_str().unwrap().to_uppercase()).unwrap();
         let ids = expected(family, "captions", caption);
         assert_eq!(ids, expected(family, "ids", |ids| Vec::from_iter(numbers(ids).iter().map(|&id| id as u32))));
@@ -50,7 +50,7 @@ fn ids_embeddings_and_logits_are_those_of_transformers() {
         assert!(model.processor.encode_caption(&"long ".repeat(9)).unwrap_err().to_string().contains("takes 1 to 40"));
         assert!(model.processor.encode_prompt("?", &[]).unwrap_err().to_string().contains("0 images"));
         assert!(engine.embed_texts(&[&[259]]).is_err());
-        assert!(Engine::new(&model.config, model.layout.clone(), 1).is_err());
+        assert!(CpuEngine::new(&model.config, model.layout.clone(), 1).is_err());
     }
 }
 
@@ -60,7 +60,7 @@ fn a_pruned_vocabulary_gives_the_same_embeddings() {
         let captions = ["a pear", "two kiwis"];
         let embed = |model: &Checkpoint, shapes: &Checkpoint| {
             let ids = captions.map(|text| model.processor.encode_caption(text).unwrap());
-            let engine = frozen(Device::Cpu, shapes, &model.load_weights().unwrap(), None);
+            let engine = frozen(shapes, &model.load_weights().unwrap(), None);
             bits(&engine.embed_texts(&[&ids[0], &ids[1]]).unwrap())
         };
         let whole = Checkpoint::open(&fixture(family)).unwrap();
@@ -81,10 +81,9 @@ fn neither_the_batch_nor_the_cache_changes_a_bit() {
         let dir = tempfile::tempdir().unwrap();
         let mut weights = model.load_weights().unwrap();
         let all = images(family, &model);
-        let plain = frozen(Device::Cpu, &model, &weights, None);
+        let plain = frozen(&model, &weights, None);
         let alone = Vec::from_iter(all.iter().flat_map(|image| plain.embed_images(&[image]).unwrap()));
-        let cached =
-            |weights: &[f32]| frozen(Device::Cpu, &model, weights, Some(FeatureCache::new(dir.path().into(), 1 << 20)));
+        let cached = |weights: &[f32]| frozen(&model, weights, Some(FeatureCache::new(dir.path().into(), 1 << 20)));
         let engine = cached(&weights);
         engine.embed_images(&[&all[1]]).unwrap();
         assert_eq!(bits(&engine.embed_images(&Vec::from_iter(&all)).unwrap()), bits(&alone));

@@ -3,15 +3,15 @@
 use crate::common;
 
 use common::{bits, filled, fixture, model_of};
-use quorum_engine::{Device, Engine};
+use quorum_engine::{CpuEngine, Engine};
 use quorum_model::{AlphaMode, Checkpoint, EncodedImage, FeatureCache, Partition, to_rgb};
 use std::path::Path;
 
 /// The features of three images, one of them twice, and the number of the tower's passes.
-fn features(family: &str, on: Device, int8: bool, threads: usize, cache: Option<&Path>) -> (Vec<f32>, u64) {
+fn features(family: &str, int8: bool, threads: usize, cache: Option<&Path>) -> (Vec<f32>, u64) {
     let model = Checkpoint::open(&fixture(family)).unwrap();
     let parts = Partition::all_frozen(model.layout.clone());
-    let loader = Engine::loader_on(on, &model.config, parts, false, threads).unwrap().with_int8(int8);
+    let loader = CpuEngine::loader(&model.config, parts, false, threads).unwrap().with_int8(int8);
     let loader = loader.with_cache(cache.map(|dir| FeatureCache::new(dir.into(), 1 << 30)));
     let engine = filled(loader, &model, &model.load_weights().unwrap()).unwrap();
     let images = ["img_56x56.png", "img_100x75.png", "img_84x56.png", "img_56x56.png"].map(|name| {
@@ -21,7 +21,7 @@ fn features(family: &str, on: Device, int8: bool, threads: usize, cache: Option<
     let images: Vec<&EncodedImage> = images.iter().collect();
     let values = match model.processor.is_contrastive() {
         true => engine.embed_images(&images).unwrap().concat(),
-        false => engine.image_features(&[], &images).unwrap(),
+        false => engine.image_features(&Default::default(), &images).unwrap(),
     };
     (values, engine.frozen_tower_passes())
 }
@@ -30,7 +30,7 @@ fn features(family: &str, on: Device, int8: bool, threads: usize, cache: Option<
 fn every_tower_is_close_to_f32_and_has_the_same_bits_on_any_number_of_threads() {
     for family in ["smolvlm", "internvl", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "siglip", "clip"] {
         let [exact, rough] = [false, true].map(|int8| {
-            let [one, two] = [1, 2].map(|threads| features(family, Device::Cpu, int8, threads, None));
+            let [one, two] = [1, 2].map(|threads| features(family, int8, threads, None));
             assert!(bits([&one.0]) == bits([&two.0]), "{family}");
             assert!((one.1, two.1) == (3, 3), "{family}");
             one.0
@@ -47,22 +47,19 @@ fn the_cache_keeps_their_features_apart() {
     for family in ["smolvlm", "siglip"] {
         let dir = tempfile::tempdir().unwrap();
         for (int8, passes) in [(false, 3), (true, 3), (false, 0), (true, 0)] {
-            let uncached = features(family, Device::Cpu, int8, 1, None).0;
-            assert!(features(family, Device::Cpu, int8, 1, Some(dir.path())) == (uncached, passes), "{family}");
+            let uncached = features(family, int8, 1, None).0;
+            assert!(features(family, int8, 1, Some(dir.path())) == (uncached, passes), "{family}");
         }
     }
 }
 
 #[test]
-fn a_trained_tower_and_another_backend_stay_in_f32() {
+fn a_trained_tower_stays_in_f32() {
     let m = model_of("smolvlm");
     let Checkpoint { config, layout, .. } = &m.checkpoint;
     let trained = |int8| {
-        let engine = Engine::loader(config, Partition::full(layout.clone()), false, 1).unwrap().with_int8(int8);
+        let engine = CpuEngine::loader(config, Partition::full(layout.clone()), false, 1).unwrap().with_int8(int8);
         engine.finish().unwrap().image_features(&m.weights, &[&m.prompts[0].images[0]]).unwrap()
     };
     assert!(trained(true) == trained(false));
-    assert!(
-        features("smolvlm", Device::CandleCpu, true, 1, None) == features("smolvlm", Device::CandleCpu, false, 1, None)
-    );
 }

@@ -6,7 +6,7 @@ use itertools::Itertools;
 
 use common::{Model, bits, model, model_of, model_sized};
 use quorum_core::types::Finish;
-use quorum_engine::{AdamW, EngineError, GenRequest, Pack, PackScores, Rollout, Sample, Trainer};
+use quorum_engine::{AdamW, CpuTrainer, Decoder, Engine, EngineError, GenRequest, Pack, PackScores, Sample};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -31,7 +31,7 @@ fn rollout_is_training(m: &Model) {
     let scores = m.engine(1).score(&m.weights, &packs, &m.policy()).unwrap();
     assert_eq!(bits(scores.iter().flat_map(|s| &s.logprobs)), logprobs(&samples));
 
-    let mut trainer = Trainer::new(m.engine(2), 3, AdamW::default());
+    let mut trainer = CpuTrainer::new(m.engine(2), 3, AdamW::default());
     let ones = |_: usize, s: &PackScores| s.logprobs.iter().map(|l| vec![1.0; l.len()]).collect::<Vec<_>>();
     let trained = trainer.accumulate(&m.weights, &packs, &m.policy(), &ones).unwrap();
     assert_eq!(trained, scores, "the forward of training is the forward of scoring");
@@ -85,17 +85,23 @@ fn prompts_that_join_a_batch_under_way_get_the_same_bits() {
         let mut groups = [m.request(0, 3, 150), m.request(1, 2, 1), m.request(2, 5, 66), m.request(1, 2, 65)];
         groups.iter_mut().for_each(|g| g.policy.stop.clear());
         let engine = m.engine(threads);
-        let mut decoder = engine.decoder(&m.weights).unwrap();
-        let mut rollouts = Vec::new();
+        let mut decoder = engine.decoder();
+        let mut ids = Vec::new();
+        let mut finished = Vec::new();
         for group in groups.chunks(1) {
-            rollouts.extend(decoder.prefill(group, &|| false).unwrap());
-            (0..3).for_each(|_| decoder.advance(&mut rollouts, &|| false).unwrap());
+            ids.extend(decoder.admit(&m.weights, group, &|| false).unwrap());
+            (0..3).for_each(|_| finished.extend(decoder.advance(&m.weights, &|| false).unwrap()));
         }
-        assert_eq!([rollouts[0].reserved(), rollouts[1].reserved()], [groups[0].prompt.ids.len() + 3 * 150, 0]);
-        while !rollouts.iter().all(Rollout::is_done) {
-            decoder.advance(&mut rollouts, &|| false).unwrap();
+        let reserved = [ids[0], ids[1]].map(|id| decoder.count_reserved_tokens(id));
+        assert_eq!(reserved, [groups[0].prompt.ids.len() + 3 * 150, 0]);
+        let given_up = decoder.admit(&m.weights, &groups[..1], &|| false).unwrap()[0];
+        decoder.cancel(given_up);
+        assert_eq!(decoder.count_reserved_tokens(given_up), 0);
+        while finished.len() < ids.len() {
+            finished.extend(decoder.advance(&m.weights, &|| false).unwrap());
         }
-        let samples: Vec<_> = rollouts.into_iter().map(Rollout::into_samples).collect();
+        finished.sort_by_key(|rollout| rollout.id);
+        let samples: Vec<_> = finished.into_iter().map(|rollout| rollout.samples).collect();
         assert_eq!(samples, m.generate(1, &groups), "{name}");
         let scores = engine.score(&m.weights, &m.packs(&groups, &samples), &m.policy()).unwrap();
         assert_eq!(bits(scores.iter().flat_map(|s| &s.logprobs)), logprobs(&samples), "{name}");
@@ -211,7 +217,7 @@ fn cancelling_and_bad_input_are_errors() {
     damaged[m.checkpoint.layout.get("model.norm.weight").unwrap().range.start] = f32::NAN;
     assert!(matches!(engine.generate(&damaged, &m.requests(), &|| false), Err(EngineError::NotFinite(_))));
     assert!(matches!(
-        engine.generate(&m.weights[1..], &m.requests(), &|| false),
+        engine.generate(&m.weights[1..].to_vec().into(), &m.requests(), &|| false),
         Err(EngineError::BufferLength { .. })
     ));
     let mut g = m.request(0, 1, 5);

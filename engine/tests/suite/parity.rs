@@ -4,10 +4,10 @@
 mod checks;
 use crate::common;
 
-use quorum_engine::Pack;
+use quorum_engine::{Engine, Pack};
 
 fn all_ok(name: &str, at_least: usize) {
-    let report = checks::run(&common::fixture(name), quorum_engine::Device::Cpu).unwrap();
+    let report = checks::run(&common::fixture(name)).unwrap();
     let bad: Vec<&String> = report.lines.iter().filter(|l| !l.ends_with(" ok")).collect();
     assert_eq!(report.failed, 0, "{bad:#?}");
     assert!(bad.is_empty(), "{bad:#?}");

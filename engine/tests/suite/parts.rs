@@ -6,22 +6,23 @@ use itertools::Itertools;
 
 use common::{ADAPTED, Model, adapters, bits, frozen, loaded, lora, model_of, objective, with_projector};
 use quorum_core::config::{Precision, TrainSection};
-use quorum_engine::{AdamW, Device, Engine, Pack, PackScores, Trainer};
+use quorum_engine::{AdamW, CpuEngine, CpuTrainer, Engine, HostWeights, Pack, PackScores, TrainerSettings};
 use quorum_model::adapter::merged_but_projector;
 use quorum_model::{Layout, Part, Partition, RawTensor, SaveDtype};
 
 /// An engine for `train` whose frozen weights come from `params`.
-fn engine(m: &Model, params: &[f32], train: &TrainSection, bf16: bool, threads: usize) -> Engine {
-    loaded(Device::Cpu, &m.checkpoint, params, train, bf16, threads).unwrap()
+fn engine(m: &Model, params: &[f32], train: &TrainSection, bf16: bool, threads: usize) -> CpuEngine {
+    loaded(&m.checkpoint, params, train, bf16, threads).unwrap()
 }
 
 /// Extracts the trainable parameters from those of the whole model.
-fn cut(layout: &Layout, all: &Layout, params: &[f32]) -> Vec<f32> {
-    layout.entries().iter().flat_map(|e| params[all.get(&e.name).unwrap().range.clone()].to_vec()).collect()
+fn cut(layout: &Layout, all: &Layout, params: &[f32]) -> HostWeights {
+    Vec::from_iter(layout.entries().iter().flat_map(|e| params[all.get(&e.name).unwrap().range.clone()].to_vec()))
+        .into()
 }
 
 /// W + scale · B·A for every adapter.
-fn merged(m: &Model, engine: &Engine, params: &[f32]) -> Vec<f32> {
+fn merged(m: &Model, engine: &CpuEngine, params: &[f32]) -> HostWeights {
     let mut out = m.weights.clone();
     let parts = engine.partition();
     for e in m.checkpoint.layout.entries() {
@@ -38,8 +39,8 @@ fn merged(m: &Model, engine: &Engine, params: &[f32]) -> Vec<f32> {
     out
 }
 
-fn gradient(engine: Engine, params: &[f32], m: &Model, packs: &[Pack]) -> (Vec<f32>, Vec<PackScores>) {
-    let mut trainer = Trainer::new(engine, 2, AdamW::default());
+fn gradient(engine: CpuEngine, params: &HostWeights, m: &Model, packs: &[Pack]) -> (Vec<f32>, Vec<PackScores>) {
+    let mut trainer = CpuTrainer::new(engine, 2, AdamW::default());
     let scores = trainer.accumulate(params, packs, &m.policy(), &objective).unwrap();
     (trainer.gradient().to_vec(), scores)
 }
@@ -53,7 +54,7 @@ fn fresh_adapters_change_no_bit_of_the_policy() {
     for family in ["qwen2_5_vl", "qwen3_text", "qwen3_5"] {
         let m = model_of(family);
         let e = engine(&m, &m.weights, &lora(4, &ADAPTED), false, 2);
-        let params = e.partition().fresh_adapters(1);
+        let params = HostWeights::from(e.partition().fresh_adapters(1));
         assert!(norm(&params) > 0.1);
         assert!(params.len() * 3 < m.weights.len());
         assert_eq!(
@@ -164,7 +165,7 @@ fn what_is_not_frozen_gets_the_gradient_of_full_training() {
         let layout = e.layout().clone();
         let ours = gradient(e, &params, &m, &packs);
         assert_eq!(ours.1, full.1, "{family} {freeze:?}: scores");
-        assert!(ours.0 == cut(&layout, &m.checkpoint.layout, &full.0), "{family} {freeze:?}: gradients differ");
+        assert!(ours.0 == cut(&layout, &m.checkpoint.layout, &full.0)[..], "{family} {freeze:?}: gradients differ");
         assert!(norm(&ours.0) > 0.0);
     }
 }
@@ -195,7 +196,7 @@ fn bf16_policy_computes_with_rounded_weights_everywhere() {
     let m = model_of("qwen2_5_vl");
     let train = TrainSection { precision: Precision::Bf16, ..TrainSection::default() };
     let e = engine(&m, &m.weights, &train, true, 2);
-    let rounded: Vec<f32> = m.weights.iter().map(|x| half(*x)).collect();
+    let rounded = HostWeights::from(Vec::from_iter(m.weights.iter().map(|x| half(*x))));
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
     let want = gradient(m.engine(1), &rounded, &m, &packs);
@@ -217,7 +218,8 @@ fn checkpointing(m: &Model) {
     let (groups, samples) = sampled(m);
     let packs = m.packs(&groups, &samples);
     let run = |on: bool| {
-        let mut t = Trainer::new(m.engine(2), 2, AdamW::default()).with_checkpointing(on);
+        let mut t =
+            m.engine(2).trainer(TrainerSettings { checkpointing: on, ..TrainerSettings::new(2, AdamW::default()) });
         t.accumulate(&m.weights, &packs, &m.policy(), &objective).unwrap();
         t.gradient().to_vec()
     };
@@ -239,7 +241,7 @@ fn a_partition_holds_every_tensor_once_and_says_what_is_wrong() {
     let all = ["vision", "embeddings", "language"].map(str::to_owned).to_vec();
     let nothing = TrainSection { freeze: all, ..TrainSection::default() };
     assert!(Partition::from_config(config, layout, &nothing).unwrap_err().to_string().contains("nothing"));
-    let mut loader = Engine::loader(config, parts, false, 1).unwrap();
+    let mut loader = CpuEngine::loader(config, parts, false, 1).unwrap();
     assert!(loader.put("visual.merger.ln_q.weight", &RawTensor::new(SaveDtype::F32, &[0; 4])).is_err());
     assert!(loader.finish().err().unwrap().to_string().contains("visual."));
 }
@@ -249,8 +251,8 @@ fn fresh_adapters_leave_every_family_as_it_is() {
     for family in common::FAMILIES {
         let m = common::model_of(family);
         let train = common::lora(2, &["q_proj"]);
-        let frozen = common::loaded(quorum_engine::Device::Cpu, &m.checkpoint, &m.weights, &train, false, 1).unwrap();
-        let logits = frozen.logits(&frozen.partition().fresh_adapters(1), &m.prompts[3]).unwrap();
+        let frozen = common::loaded(&m.checkpoint, &m.weights, &train, false, 1).unwrap();
+        let logits = frozen.logits(&frozen.partition().fresh_adapters(1).into(), &m.prompts[3]).unwrap();
         assert!(logits == m.engine(1).logits(&m.weights, &m.prompts[3]).unwrap(), "{family}");
     }
 }
@@ -265,21 +267,19 @@ fn the_projectors_adapter_is_the_merged_model_and_gets_its_gradient() {
         let parts = e.partition().clone();
         let (a, b, scale) = parts.projector_adapter().unwrap();
         assert_eq!((a.shape[0], scale), (3, 4.0));
-        let logits = |e: &Engine, params: &[f32]| e.logits(params, &m.prompts[3]).unwrap();
+        let logits = |e: &CpuEngine, params: &HostWeights| e.logits(params, &m.prompts[3]).unwrap();
         let off = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(x, y)| (x - y).abs()).max_by(f32::total_cmp).unwrap();
         let ours = logits(&e, &params);
         let whole = quorum_model::merged(&m.checkpoint, &parts, &params).unwrap();
-        assert!(off(&ours, &logits(&m.engine(1), &whole)) < 3e-4, "{family}");
+        assert!(off(&ours, &logits(&m.engine(1), &whole.into())) < 3e-4, "{family}");
         assert!(off(&ours, &logits(&m.engine(1), &merged(&m, &e, &params))) > 0.01, "{family}: it does something");
-        for on in [Device::Cpu, Device::CandleCpu].into_iter().filter(|&on| on == Device::Cpu || family != "qwen3_5") {
-            let (beside, values) = merged_but_projector(m.checkpoint.clone(), &parts, &params).unwrap();
-            let frozen = frozen(on, &beside, &values, None);
-            assert!(off(&ours, &logits(&frozen, &[])) < 3e-4, "{family} on {on}");
-        }
+        let (beside, values) = merged_but_projector(m.checkpoint.clone(), &parts, &params).unwrap();
+        let frozen = frozen(&beside, &values, None);
+        assert!(off(&ours, &logits(&frozen, &HostWeights::default())) < 3e-4, "{family}");
 
         let (groups, samples) = sampled(&m);
         let packs = m.packs(&groups, &samples);
-        let loss = |params: &[f32]| {
+        let loss = |params: &HostWeights| {
             let scores = e.score(params, &packs, &m.policy()).unwrap();
             let terms = scores.iter().enumerate().map(|(i, s)| (objective(i, s).concat(), s.logprobs.concat()));
             terms.flat_map(|(g, l)| g.into_iter().zip(l)).map(|(g, l)| f64::from(g * l)).sum::<f64>()

@@ -4,7 +4,9 @@
 use crate::common;
 
 use common::{FAMILIES, Model, model, model_of, model_sized};
-use quorum_engine::{AdamW, GenRequest, Pack, PackScores, PolicyDist, Sample, Trainer};
+use quorum_engine::{
+    AdamW, CpuTrainer, Engine, GenRequest, HostWeights, Moments, Pack, PackScores, PolicyDist, Sample, Trainer,
+};
 
 /// A fixed, uneven weight for each token: the loss is Σ weight · logp.
 fn weight(pack: usize, completion: usize, t: usize) -> f32 {
@@ -33,7 +35,7 @@ fn sampled(m: &Model) -> (Vec<GenRequest<'_>>, Vec<Vec<Sample>>) {
 }
 
 fn gradient(m: &Model, packs: &[Pack], threads: usize, lanes: usize) -> Vec<f32> {
-    let mut trainer = Trainer::new(m.engine(threads), lanes, AdamW::default());
+    let mut trainer = CpuTrainer::new(m.engine(threads), lanes, AdamW::default());
     trainer.accumulate(&m.weights, packs, &m.policy(), &objective).unwrap();
     trainer.gradient().to_vec()
 }
@@ -131,7 +133,7 @@ fn tokens_that_responses_begin_with_alike_get_the_gradient_of_all() {
 
 fn is_the_sum_over_completions(m: &Model, packs: &[Pack]) {
     let together = gradient(m, packs, 1, 1);
-    let mut trainer = Trainer::new(m.engine(1), 1, AdamW::default());
+    let mut trainer = CpuTrainer::new(m.engine(1), 1, AdamW::default());
     for (c, &tokens) in packs[0].completions.iter().enumerate() {
         let one = Pack { prompt: packs[0].prompt, completions: vec![tokens] };
         let only = |_: usize, s: &PackScores| vec![(0..s.logprobs[0].len()).map(|t| weight(0, c, t)).collect()];
@@ -150,7 +152,7 @@ fn accumulation_in_parts_is_accumulation_at_once() {
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
     let at_once = gradient(&m, &packs, 1, 1);
-    let mut trainer = Trainer::new(m.engine(1), 1, AdamW::default());
+    let mut trainer = CpuTrainer::new(m.engine(1), 1, AdamW::default());
     for (i, pack) in packs.iter().enumerate() {
         let shifted = |_: usize, s: &PackScores| objective(i, s);
         trainer.accumulate(&m.weights, std::slice::from_ref(pack), &m.policy(), &shifted).unwrap();
@@ -165,26 +167,25 @@ fn a_restored_trainer_goes_on_as_if_nothing_happened() {
     let m = model();
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
-    let step = |t: &mut Trainer, w: &mut Vec<f32>| {
+    let step = |t: &mut CpuTrainer, w: &mut HostWeights| {
         t.accumulate(w, &packs, &m.policy(), &objective).unwrap();
         let stats = t.step(w, 1e-4).unwrap();
         assert!(stats.finite);
         assert!(stats.grad_norm > 0.0);
     };
-    let mut a = Trainer::new(m.engine(2), 2, AdamW::default());
+    let mut a = CpuTrainer::new(m.engine(2), 2, AdamW::default());
     let mut w = m.weights.clone();
     step(&mut a, &mut w);
     step(&mut a, &mut w);
     let saved = (a.state().m.to_vec(), a.state().v.to_vec(), a.state().t, w.clone());
     step(&mut a, &mut w);
-    let mut b = Trainer::new(m.engine(1), 2, AdamW::default());
-    b.restore(saved.0, saved.1, saved.2).unwrap();
-    let mut resumed = saved.3;
+    let mut b = CpuTrainer::new(m.engine(1), 2, AdamW::default());
+    let mut resumed = b.restore(saved.3, Moments { m: saved.0, v: saved.1, t: saved.2 }).unwrap();
     step(&mut b, &mut resumed);
     assert!(resumed == w);
     assert!(b.state().m == a.state().m);
     assert_eq!(b.state().t, 3);
-    assert!(b.restore(vec![0.0], vec![0.0], 1).is_err());
+    assert!(b.restore(resumed, Moments::new(1)).is_err());
 }
 
 #[test]
@@ -192,7 +193,7 @@ fn a_gradient_that_is_not_finite_changes_nothing() {
     let m = model();
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
-    let mut trainer = Trainer::new(m.engine(2), 2, AdamW::default());
+    let mut trainer = CpuTrainer::new(m.engine(2), 2, AdamW::default());
     let mut weights = m.weights.clone();
     let bad = |i: usize, s: &PackScores| {
         let mut g = objective(i, s);
@@ -232,7 +233,7 @@ fn training_lowers_the_loss() {
     let m = model();
     let (groups, samples) = sampled(&m);
     let packs = m.packs(&groups, &samples);
-    let mut trainer = Trainer::new(m.engine(2), 2, AdamW::default());
+    let mut trainer = CpuTrainer::new(m.engine(2), 2, AdamW::default());
     let mut weights = m.weights.clone();
     let likelihood = |_: usize, s: &PackScores| s.logprobs.iter().map(|l| vec![-1.0; l.len()]).collect::<Vec<_>>();
     let total = |s: &[PackScores]| -> f32 { s.iter().flat_map(|s| &s.logprobs).flatten().sum() };

@@ -45,7 +45,7 @@ pub(crate) trait Backend {
     fn step(&mut self, cx: Context<'_>, part: &Part, rate: f32) -> Result<(StepStats, Duration), LearnerError>;
 
     /// Moves a teacher's weights towards the policy's.
-    fn update_teacher(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError>;
+    fn update_teacher(&mut self, cx: Context<'_>, teacher: Teacher, rate: f32) -> Result<(), LearnerError>;
 
     /// Prepares the weights for publishing as version `cx.step`, and returns their digest.
     fn prepare_to_publish(&mut self, cx: Context<'_>) -> Result<String, LearnerError>;

@@ -5,133 +5,138 @@ use crate::batch::{Packs, Part};
 use crate::checkpoint::{self, Contents, Loaded, sharded};
 use crate::error::LearnerError;
 use crate::learner::RETRY_TIMEOUT;
-use crate::metrics;
 use crate::objective::LogProbs;
 use crate::options::Options;
 use crate::publish::{Whose, publish};
-use crate::reference::{self, Reader, follow};
-use crate::zero::{StepError, Zero};
+use crate::reference::{self, Reader};
+use crate::zero::{StepError, take_step};
 use quorum_core::config::RunConfig;
 use quorum_core::digest::{params_digest, policy_digest};
 use quorum_core::parallel::each;
-use quorum_engine::{AdamW, Engine, Objective, Pack, PackScores, StepStats, Trainer};
+use quorum_engine::{
+    AdamW, CpuEngine, Engine, EngineError, HostWeights, Moments, Objective, Pack, PackScores, StepStats, Trainer,
+    TrainerSettings, TrainerState,
+};
 use quorum_model::FeatureCache;
 use quorum_proto::v1;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How many weights a thread checks for non-finite values at a time.
 const FINITE_CHECK_CHUNK: usize = 1 << 24;
 
-pub(crate) struct Native {
-    trainer: Trainer,
-    zero: Zero,
-    /// The f32 master copy of the trainable weights.
-    weights: Arc<Vec<f32>>,
-    /// The trainable weights of [`Teacher::Reference`]. It shares the frozen weights with the policy.
-    reference: Option<Vec<f32>>,
-    /// The trainable weights of [`Teacher::Average`].
-    average: Option<Arc<Vec<f32>>>,
+pub(crate) struct Native<E: Engine> {
+    engine: E,
+    trainer: E::Trainer,
+    /// `None` until [`Backend::load`] has succeeded.
+    models: Option<Models<E::Weights>>,
     /// To the workers of this learner's fabric.
     #[cfg(feature = "nccl")]
     broadcaster: Option<crate::broadcast::Broadcaster>,
 }
 
-impl Native {
-    /// Creates the backend and loads the frozen weights.
-    pub fn open(cx: Context<'_>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
-        let config = cx.config;
-        let frozen = cx.open_frozen_weights()?;
-        let engine_error = |e| cx.engine_error(e);
-        let devices = options.device.clone();
-        let threads = options.threads(config);
-        let loader = Engine::loader_on(devices, &cx.model.config, cx.parts.clone(), frozen.bf16(), threads);
-        let cache = FeatureCache::configured(&config.cache);
-        let mut loader = loader.map_err(engine_error)?.with_cache(cache).with_int8(config.model.int8);
-        frozen.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(engine_error))?;
+/// The trainable weights of each model. They all share the engine's frozen weights.
+struct Models<W> {
+    policy: W,
+    /// [`Teacher::Reference`].
+    reference: Option<W>,
+    /// [`Teacher::Average`].
+    average: Option<W>,
+}
 
-        let share = cx.group.share();
-        let zero = Zero::new(cx.parts.trainable.total(), share, config.learner.reduction);
-        let engine = loader.finish().map_err(engine_error)?;
-        let trainer = Trainer::sharded(engine, share.own_lanes(), optim, zero.owned())
-            .with_checkpointing(config.train.checkpointing)
-            .with_shared_prefixes(config.learner.share_prefixes);
-        Ok(Self {
+impl<W> Models<W> {
+    /// The teacher that is a moving average, which a checkpoint must store.
+    fn find_ema_teacher(&self, config: &RunConfig) -> Option<&W> {
+        self.reference.as_ref().filter(|_| config.objective.averages()).or(self.average.as_ref())
+    }
+}
+
+/// Creates an engine on the CPU, with the run's frozen weights.
+pub(crate) fn load_cpu_engine(cx: &Context<'_>, options: &Options) -> Result<CpuEngine, LearnerError> {
+    let config = cx.config;
+    let frozen = cx.open_frozen_weights()?;
+    let engine_error = |e| cx.engine_error(e);
+    let loader = CpuEngine::loader(&cx.model.config, cx.parts.clone(), frozen.bf16(), options.threads(config));
+    let cache = FeatureCache::configured(&config.cache);
+    let mut loader = loader.map_err(engine_error)?.with_cache(cache).with_int8(config.model.int8);
+    frozen.visit(|entry, tensor| loader.put(&entry.name, &tensor).map_err(engine_error))?;
+    loader.finish().map_err(engine_error)
+}
+
+impl<E: Engine> Native<E> {
+    #[cfg_attr(not(feature = "nccl"), expect(unused_variables))]
+    pub fn new(engine: E, cx: &Context<'_>, options: &Options, optim: AdamW) -> Self {
+        let trainer = engine.trainer(TrainerSettings {
+            optim,
+            share: cx.group.share(),
+            reduction: cx.config.learner.reduction,
+            checkpointing: cx.config.train.checkpointing,
+            shares_prefixes: cx.config.learner.share_prefixes,
+        });
+        Self {
+            engine,
             trainer,
-            zero,
-            weights: Arc::default(),
-            reference: None,
-            average: None,
+            models: None,
             #[cfg(feature = "nccl")]
             broadcaster: options
                 .member
                 .fabric
                 .clone()
                 .map(|f| crate::broadcast::Broadcaster::new(f, options.device_index())),
-        })
+        }
     }
 
-    /// Sets the teachers that the run uses, after the policy of `step` is loaded.
+    /// Adds the teachers that the run uses to the policy of `step`.
     /// A checkpoint stores at most one teacher; any other has the start weights.
     fn restore_teachers(
-        &mut self,
+        &self,
         cx: &Context<'_>,
+        policy: E::Weights,
         step: u64,
         mut stored: Option<Vec<f32>>,
-    ) -> Result<(), LearnerError> {
+    ) -> Result<Models<E::Weights>, LearnerError> {
+        let load = |weights: HostWeights| self.engine.load(&weights).map_err(|e| cx.engine_error(e));
         let mut take_weights = || match stored.take() {
-            Some(weights) => Ok(weights),
-            None if step == 0 => Ok(self.weights.to_vec()),
-            None => load_start_weights(cx),
+            Some(weights) => load(weights.into()),
+            None if step == 0 => Ok(policy.clone()),
+            None => load(load_start_weights(cx)?.into()),
         };
-        if cx.config.teacher.averages() {
-            self.average = Some(Arc::new(take_weights()?));
-        }
-        if cx.config.objective.keeps_reference() {
-            self.reference = Some(take_weights()?);
-        }
-        Ok(())
+        let average = cx.config.teacher.averages().then(&mut take_weights).transpose()?;
+        let reference = cx.config.objective.keeps_reference().then(take_weights).transpose()?;
+        Ok(Models { policy, reference, average })
     }
 
-    /// The weights of the teacher that is a moving average, which a checkpoint must store.
-    fn ema_teacher(&self, config: &RunConfig) -> Option<&[f32]> {
-        match &self.reference {
-            Some(reference) if config.objective.averages() => Some(reference),
-            _ => self.average.as_deref().map(Vec::as_slice),
-        }
+    fn export(&self, cx: &Context<'_>, weights: &E::Weights) -> Result<HostWeights, LearnerError> {
+        self.engine.export(weights).map_err(|e| cx.engine_error(e))
     }
 }
 
-impl Backend for Native {
+impl<E: Engine> Backend for Native<E> {
     fn load(&mut self, cx: Context<'_>, candidates: &[v1::CheckpointRef]) -> Result<u64, LearnerError> {
         // Free the old state first, or a rollback would hold two copies.
-        // Zeros use no memory until written, and are the start model's moments.
-        self.weights = Arc::default();
-        self.reference = None;
-        let owned = self.zero.owned();
-        self.trainer.restore(vec![0.0; owned.len()], vec![0.0; owned.len()], 0).map_err(|e| cx.engine_error(e))?;
+        self.models = None;
+        self.trainer.release();
 
+        let owned = self.trainer.owned();
         let run_id = &cx.connection.session.reply.run_id;
         let loaded = checkpoint::load_newest(cx.run_dir, candidates, cx.parts, run_id, &owned, cx.group)?;
         let Some(Loaded { state, weights, teacher, m, v }) = loaded else {
-            self.weights = Arc::new(load_start_weights(&cx)?);
-            self.restore_teachers(&cx, 0, None)?;
+            let policy = self.trainer.restore(load_start_weights(&cx)?.into(), Moments::new(owned.len()));
+            let policy = policy.map_err(|e| cx.engine_error(e))?;
+            self.models = Some(self.restore_teachers(&cx, policy, 0, None)?);
             return Ok(0);
         };
 
         let step = state.step;
-        self.trainer.restore(m, v, state.adam_steps).map_err(|source| LearnerError::Engine { step, source })?;
-        self.weights = Arc::new(weights);
-        self.restore_teachers(&cx, step, teacher)?;
+        let policy = self.trainer.restore(weights.into(), Moments { m, v, t: state.adam_steps });
+        let policy = policy.map_err(|source| LearnerError::Engine { step, source })?;
+        self.models = Some(self.restore_teachers(&cx, policy, step, teacher)?);
         Ok(step)
     }
 
     fn score(&mut self, cx: Context<'_>, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
-        let weights = match &self.reference {
-            Some(reference) if reader == Reader::Reference => reference,
-            _ => &*self.weights,
-        };
-        reference::score_step(self.trainer.engine(), weights, packs, reader, cx.policy).map_err(|e| cx.engine_error(e))
+        let models = self.models.as_ref().ok_or_else(not_loaded_error)?;
+        let weights = models.reference.as_ref().filter(|_| reader == Reader::Reference).unwrap_or(&models.policy);
+        reference::score_step(&self.engine, weights, packs, reader, cx.policy).map_err(|e| cx.engine_error(e))
     }
 
     fn backward(
@@ -141,64 +146,65 @@ impl Backend for Native {
         questions: &[usize],
         objective: &Objective,
     ) -> Result<Vec<PackScores>, LearnerError> {
+        let models = self.models.as_ref().ok_or_else(not_loaded_error)?;
         let questions = crate::encode::keeps_questions_together(cx.config).then_some(questions);
-        let scores = self.trainer.accumulate_by_question(&self.weights, packs, questions, cx.policy, objective);
-        if let Some(bytes) = self.trainer.engine().gpu_memory() {
-            metrics::gpu_memory(cx.group.share().rank, bytes);
-        }
-        scores.map_err(|e| cx.engine_error(e))
+        self.trainer.backward(&models.policy, packs, questions, cx.policy, objective).map_err(|e| cx.engine_error(e))
     }
 
     fn clear_gradient(&mut self) -> Result<(), LearnerError> {
-        self.trainer.clear();
+        self.trainer.clear_gradient();
         Ok(())
     }
 
     fn step(&mut self, cx: Context<'_>, part: &Part, rate: f32) -> Result<(StepStats, Duration), LearnerError> {
-        let weights: &mut Vec<f32> = Arc::make_mut(&mut self.weights);
-        match self.zero.step(cx.group.ranks(), &mut self.trainer, weights, part.packs.len(), rate) {
-            Ok(stats) => Ok((stats, self.zero.take_spent())),
+        let models = self.models.as_mut().ok_or_else(not_loaded_error)?;
+        match take_step(cx.group.ranks(), &mut self.trainer, &mut models.policy, part.packs.len(), rate) {
+            Ok(step) => Ok((step.stats, step.communication)),
             Err(StepError::Engine(e)) => Err(cx.engine_error(e)),
             Err(StepError::Collective(source)) => Err(LearnerError::Group { what: "optimiser step", source }),
         }
     }
 
-    fn update_teacher(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
+    fn update_teacher(&mut self, cx: Context<'_>, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
+        let models = self.models.as_mut().ok_or_else(not_loaded_error)?;
         let teacher_weights = match teacher {
-            Teacher::Reference => self.reference.as_mut(),
-            Teacher::Average => self.average.as_mut().map(Arc::make_mut),
+            Teacher::Reference => models.reference.as_mut(),
+            Teacher::Average => models.average.as_mut(),
         };
-        if let Some(teacher_weights) = teacher_weights {
-            follow(teacher_weights, &self.weights, rate);
-        }
-        Ok(())
+        let Some(teacher_weights) = teacher_weights else { return Ok(()) };
+        self.trainer.follow(teacher_weights, &models.policy, rate).map_err(|e| cx.engine_error(e))
     }
 
     fn prepare_to_publish(&mut self, cx: Context<'_>) -> Result<String, LearnerError> {
-        let chunks: Vec<&[f32]> = self.weights.chunks(FINITE_CHECK_CHUNK).collect();
+        let models = self.models.as_ref().ok_or_else(not_loaded_error)?;
+        let policy = self.export(&cx, &models.policy)?;
+        let chunks: Vec<&[f32]> = policy.chunks(FINITE_CHECK_CHUNK).collect();
         let finite_by_chunk = each(&chunks, |chunk| chunk.iter().all(|weight| weight.is_finite()), || false);
         if finite_by_chunk.contains(&false) {
             return Err(cx.not_finite_error());
         }
-        Ok(policy_digest(&self.weights, cx.parts.precision))
+        Ok(policy_digest(&policy, cx.parts.precision))
     }
 
     fn publish(&mut self, cx: Context<'_>, digest: &str) -> Result<(), LearnerError> {
         if !cx.group.leads() {
             return Ok(());
         }
+        let models = self.models.as_ref().ok_or_else(not_loaded_error)?;
         let connection = cx.connection;
-        if let Some(average) = &self.average
+        if let Some(average) = &models.average
             && cx.config.average_answers(cx.step)
         {
-            let digest = policy_digest(average, cx.parts.precision);
-            connection.wait(publish(&connection.session, Whose::Teacher, average, cx.step, &digest, RETRY_TIMEOUT))?;
+            let average = self.export(&cx, average)?;
+            let digest = policy_digest(&average, cx.parts.precision);
+            connection.wait(publish(&connection.session, Whose::Teacher, &average, cx.step, &digest, RETRY_TIMEOUT))?;
         }
-        connection.wait(publish(&connection.session, Whose::Policy, &self.weights, cx.step, digest, RETRY_TIMEOUT))?;
+        let policy = self.export(&cx, &models.policy)?;
+        connection.wait(publish(&connection.session, Whose::Policy, &policy, cx.step, digest, RETRY_TIMEOUT))?;
         #[cfg(feature = "nccl")]
         if let Some(broadcaster) = &mut self.broadcaster {
             connection.wait(async {
-                broadcaster.begin(&connection.session, &self.weights, cx.step).await;
+                broadcaster.begin(&connection.session, &policy, cx.step).await;
                 Ok::<(), LearnerError>(())
             })?;
         }
@@ -206,18 +212,23 @@ impl Backend for Native {
     }
 
     fn save(&mut self, cx: Context<'_>) -> Result<Saved, LearnerError> {
+        let models = self.models.as_ref().ok_or_else(not_loaded_error)?;
         let reply = &cx.connection.session.reply;
-        let optim = self.trainer.state();
-        let digest = params_digest(&self.weights);
+        let teacher = models.find_ema_teacher(cx.config).map(|teacher| self.export(&cx, teacher)).transpose()?;
+        let TrainerState { master, optim } = self.trainer.read_state(&models.policy).map_err(|e| cx.engine_error(e))?;
+        let digest = params_digest(&master);
         let state = checkpoint::state(cx.step, optim.t, &digest, &reply.run_id, &reply.config_digest);
-        let teacher = self.ema_teacher(cx.config);
-        let contents = Contents { parts: cx.parts, state: &state, weights: &self.weights, teacher };
+        let contents = Contents { parts: cx.parts, state: &state, weights: &master, teacher: teacher.as_deref() };
         let written = match cx.group.share().world {
             1 => checkpoint::write(cx.run_dir, contents, optim)?,
             _ => sharded::write(cx.group, cx.run_dir, contents, optim)?,
         };
         Ok(Saved::Durable(written))
     }
+}
+
+fn not_loaded_error() -> LearnerError {
+    LearnerError::Engine { step: 0, source: EngineError::Request("no weights are loaded".into()) }
 }
 
 /// Loads the trainable weights of version 0, and checks that they are those the run began with.

@@ -1,7 +1,8 @@
 //! How a step's sequences are divided into packs, and the packs among gradient batches and ranks.
 
 use super::{SampledBy, Sequence};
-use crate::share::{Share, balance};
+use crate::share::balance;
+use quorum_engine::Share;
 use quorum_model::EncodedPrompt;
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -128,9 +128,6 @@ fn every_setting_does_what_another_implementation_says() {
             let items = items(&golden, step, supervised, u32::from(config.objective.distils()));
             (head(step, &items), items)
         });
-        let devices = if as_trl(case) { &["cpu", "candle-cpu"][..] } else { &["cpu"] };
-        for device in devices {
-            compare(case, &learn_model(MODEL, device, &config, batches.clone().collect()), &model);
-        }
+        compare(case, &learn_model(MODEL, "cpu", &config, batches.collect()), &model);
     }
 }

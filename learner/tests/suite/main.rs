@@ -1,7 +1,6 @@
 //! Integration tests of the learner, in one executable.
 #![allow(clippy::unwrap_used)]
 
-mod device;
 mod edges;
 mod golden;
 mod group;

@@ -1,6 +1,6 @@
 //! The NCCL group's own code (deadlines, aborts, padding, errors) against libraries of the same names that are built
 //! here from C and whose ranks are threads: what NCCL and the driver really do, only a GPU shows
-//! (`deploy/cuda/measure.sh`).
+//! (`bench/gpu/`).
 
 use crate::nccl_fake;
 

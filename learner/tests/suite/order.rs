@@ -1,10 +1,10 @@
 //! Order and cutting of a step's packs.
 
 use quorum_core::config::{LossMean, ObjectiveSection, RunConfig};
+use quorum_engine::Share;
 use quorum_learner::batch::{Item, Outline, Part, Usage, gradient_batches, own_packs};
 use quorum_learner::encode::is_computed;
 use quorum_learner::objective::Rule;
-use quorum_learner::share::Share;
 
 /// Two packs per prompt, except for the prompt indices in `without`.
 fn outline(prompts: usize, without: &[usize]) -> Outline {

@@ -188,7 +188,7 @@ fn a_worker_that_computes_alike_and_differs_is_named_and_nothing_is_trained() {
     assert_eq!(inside.refused[0].groups.iter().map(|g| g.slot).collect::<Vec<_>>(), [0, 1]);
     drop(inside);
     // On another device rounding differs: it is counted where it is beyond the bound, and trained on.
-    by(&mut items, "candle cuda:0");
+    by(&mut items, "cuda:0");
     let outcome = one_step(&config, &items, 1);
     assert!((outcome.metric(0, "mismatch_nats") - 184.0).abs() < 1e-3);
     assert_eq!((outcome.metric(0, "groups_mismatched"), outcome.metric(0, "groups_used")), (1.0, 3.0));

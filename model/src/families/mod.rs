@@ -68,8 +68,6 @@ pub enum Arithmetic {
     Library,
     /// Also our CPU engine.
     Cpu,
-    /// Also our CUDA backend.
-    Everywhere,
 }
 
 impl Family {

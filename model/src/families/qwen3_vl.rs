@@ -27,7 +27,7 @@ pub(super) static FAMILY: Family = Family {
     },
     tower: Some(TOWER),
     gguf: None,
-    arithmetic: Arithmetic::Everywhere,
+    arithmetic: Arithmetic::Cpu,
 };
 
 pub(super) const TOWER: Tower = Tower {

@@ -238,7 +238,7 @@ mod tests {
         let mut tee = cache.tee(false);
         tee.begin(Stream::Delta(2, 3), 1, "difference").unwrap();
         tee.add(&Bytes::from_static(b"x")).unwrap();
-        tee.finish(Some(&Arc::new(PolicyVersion { version: 3, params: vec![0.0; 5], digest: "whole".into() })));
+        tee.finish(Some(&Arc::new(PolicyVersion { version: 3, params: vec![0.0; 5].into(), digest: "whole".into() })));
         assert_eq!([Stream::Delta(2, 3), Stream::Whole(3)].map(|s| cache.get(s).unwrap().total), [1, 20]);
     }
 }

@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn large_versions_without_a_directory_wait_for_their_weights() {
         let params: Vec<f32> = (0..700_001).map(|i| i as f32).collect();
-        let weights = Arc::new(PolicyVersion { version: 2, digest: params_digest(&params), params });
+        let weights = Arc::new(PolicyVersion { version: 2, digest: params_digest(&params), params: params.into() });
         let total = weights.params.len() as u64 * 4;
         let buffer = Buffer { store: Store::Unbuffered, received: 0, state: State::Arriving };
         let cached = CachedStream::new(Stream::Whole(2), total, "", buffer);

@@ -32,16 +32,17 @@ pub(crate) use versions::VersionFiles;
 
 use image::RgbImage;
 use quorum_cluster::weights::PolicyVersion;
-use quorum_engine::{Engine, EngineError, GenRequest, Pack, PolicyDist, Sample};
+use quorum_engine::{CpuEngine, Engine, EngineError, GenRequest, Pack, PolicyDist, Sample};
 use std::sync::Arc;
 
 /// Error message for `--engine-nccl` with SGLang.
 pub const FILES_ONLY: &str = "SGLang takes weights as files only: remove --engine-nccl";
 
 /// The built-in engine or an inference server.
-pub enum Sampler {
-    /// Exact: its log-probs are those of the learner, bit for bit.
-    Own(Engine),
+pub enum Sampler<E = CpuEngine> {
+    Own(E),
+    /// It scores captions, and samples nothing.
+    Contrastive(CpuEngine),
     /// Several samplers may share a server, so that it gets new prompts while it finishes earlier ones.
     Served(Arc<Served>),
 }
@@ -69,10 +70,7 @@ pub enum SampleError {
 impl SampleError {
     /// Whether the sampler itself has failed, so that no prompt can be answered.
     pub fn is_lost(&self) -> bool {
-        match self {
-            Self::Engine(error) => error.is_fatal(),
-            Self::Server { .. } => true,
-        }
+        matches!(self, Self::Server { .. })
     }
 
     /// Whether the caller cancelled the request.
@@ -81,16 +79,25 @@ impl SampleError {
     }
 }
 
-impl From<Engine> for Sampler {
-    fn from(engine: Engine) -> Self {
+impl<E: Engine> From<E> for Sampler<E> {
+    fn from(engine: E) -> Self {
         Self::Own(engine)
     }
 }
 
-impl Sampler {
+impl<E: Engine> Sampler<E> {
     /// Whether the sampler needs the `images` of a request.
     pub fn reads_images(&self) -> bool {
         matches!(self, Self::Served(_))
+    }
+
+    /// The threads on which this process computes. `None` for a server.
+    pub fn count_threads(&self) -> Option<usize> {
+        match self {
+            Self::Own(engine) => Some(engine.threads()),
+            Self::Contrastive(engine) => Some(engine.threads()),
+            Self::Served(_) => None,
+        }
     }
 
     /// Returns one answer per request, in order. `cancel` is polled frequently.
@@ -107,9 +114,10 @@ impl Sampler {
         match self {
             Self::Own(engine) => {
                 let requests: Vec<GenRequest> = batch.into_iter().map(|sample| sample.request).collect();
-                let samples = engine.generate(&weights.params, &requests, cancel)?;
+                let samples = engine.generate(&engine.load(&weights.params)?, &requests, cancel)?;
                 Ok(samples.into_iter().map(Ok).collect())
             }
+            Self::Contrastive(_) => Err(EngineError::Request("a contrastive model writes no text".into()).into()),
             Self::Served(served) => {
                 let mut answers = vec![Ok(Vec::new()); batch.len()];
                 let spec = WeightsSpec { weights, newest: None };
@@ -133,21 +141,8 @@ impl Sampler {
         let Self::Own(engine) = self else {
             return Err(EngineError::Request("a server does not tell how certain its model is".into()).into());
         };
-        let scores = engine.score(&weights.params, std::slice::from_ref(pack), policy)?;
+        let scores = engine.score(&engine.load(&weights.params)?, std::slice::from_ref(pack), policy)?;
         Ok(scores.into_iter().flat_map(|s| s.certainty).collect())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::generator::Generated;
-
-    #[test]
-    fn a_lost_device_is_no_fault_of_the_prompt() {
-        let outcome = |text: &str| Generated::from(&SampleError::from(EngineError::Device(text.into())).into());
-        assert!(matches!(outcome("DriverError(CUDA_ERROR_ILLEGAL_ADDRESS, …)"), Generated::Lost(_)));
-        assert!(matches!(outcome("DriverError(CUDA_ERROR_OUT_OF_MEMORY, …)"), Generated::Failure(_)));
     }
 }
 

@@ -119,7 +119,7 @@ async fn drive(server: Server, program: Option<Program>, versions: u64, prompt: 
     let parts = Partition::from_config(&model.config, &model.layout, &config.train).unwrap();
     let params = parts.fresh_adapters(0);
     let way = Way::Files(Arc::new(Copies::new(root.path())));
-    let sampler = Sampler::Served(Arc::new(Served::new(server, program, way, model, parts)));
+    let sampler: Sampler = Sampler::Served(Arc::new(Served::new(server, program, way, model, parts)));
     let (done, end) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
         let ask = |n| {
@@ -232,7 +232,7 @@ async fn a_server_is_asked_for_a_limited_number_of_responses_at_once() {
     let weights = version(0, parts.fresh_adapters(0));
     let root = tempfile::tempdir().unwrap();
     let way = Way::Files(Arc::new(Copies::new(root.path())));
-    let sampler = Sampler::Served(Arc::new(Served::new(server, None, way, model, parts)));
+    let sampler: Sampler = Sampler::Served(Arc::new(Served::new(server, None, way, model, parts)));
     let ask = move || {
         let prompt = EncodedPrompt { ids: vec![1], positions: Default::default(), next_position: 1, images: vec![] };
         let make_group = |_| {

@@ -5,7 +5,7 @@
 use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::{RunConfig, Truncated};
-use quorum_engine::Engine;
+use quorum_engine::CpuEngine;
 use quorum_model::Checkpoint;
 use quorum_proto::v1;
 use quorum_rollout_worker::generator::{Generated, Generator, LeasedPrompt};
@@ -55,8 +55,9 @@ fn work(golden: &Value, lease: &Value, prompt_index: u32) -> LeasedPrompt {
 
 fn answers(config: RunConfig, work: &[LeasedPrompt]) -> Vec<v1::GroupMsg> {
     let checkpoint = checkpoint();
-    let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
-    let weights = PolicyVersion { version: 0, params: checkpoint.load_weights().unwrap(), digest: String::new() };
+    let engine = CpuEngine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
+    let weights =
+        PolicyVersion { version: 0, params: checkpoint.load_weights().unwrap().into(), digest: String::new() };
     let group = |answer| match answer {
         Generated::Group(group) => group,
         other => panic!("{other:?}"),

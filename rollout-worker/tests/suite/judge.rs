@@ -5,7 +5,7 @@ use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
 use quorum_core::config::load;
 use quorum_data::{Dataset, OpenOptions};
-use quorum_engine::Engine;
+use quorum_engine::CpuEngine;
 use quorum_model::Checkpoint;
 use quorum_proto::v1;
 use quorum_rollout_worker::generator::{Generated, Generator, LeasedPrompt};
@@ -29,8 +29,9 @@ fn groups(kind: v1::Purpose, rows: &[usize], set: &[&str]) -> Vec<v1::GroupMsg> 
     let config = load(None, &own.iter().chain(set).map(|s| (*s).to_owned()).collect::<Vec<_>>()).unwrap();
     let checkpoint = Arc::new(Checkpoint::open(&assets.join("model")).unwrap());
     let data = Dataset::open(&assets.join("data/unlabelled.parquet"), &OpenOptions::from(&config.data)).unwrap();
-    let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 2).unwrap();
-    let weights = PolicyVersion { version: 0, params: checkpoint.load_weights().unwrap(), digest: String::new() };
+    let engine = CpuEngine::new(&checkpoint.config, checkpoint.layout.clone(), 2).unwrap();
+    let weights =
+        PolicyVersion { version: 0, params: checkpoint.load_weights().unwrap().into(), digest: String::new() };
     let work = rows.iter().map(|&row| {
         let record = data.get(row).unwrap();
         let grant = v1::LeaseGrant {

@@ -4,7 +4,7 @@
 use crate::support;
 
 use quorum_cluster::weights::PolicyVersion;
-use quorum_engine::{Engine, Pack, PolicyDist};
+use quorum_engine::{CpuEngine, Engine, Pack, PolicyDist};
 use quorum_proto::v1::{self, Purpose};
 use quorum_rollout_worker::capacity::Capacity;
 use quorum_rollout_worker::engine_actor::{EngineHandle, Job, Task};
@@ -21,7 +21,7 @@ fn weights(version: u64) -> Arc<PolicyVersion> {
     let mut params = model.load_weights().unwrap();
     let last = model.layout.get("model.norm.weight").unwrap();
     params[last.range.clone()].iter_mut().for_each(|w| *w *= 0.1 * (1 + version) as f32);
-    Arc::new(PolicyVersion { version, params, digest: format!("v{version}") })
+    Arc::new(PolicyVersion { version, params: params.into(), digest: format!("v{version}") })
 }
 
 struct LeaseTerms {
@@ -41,7 +41,7 @@ async fn answered(partial: bool, leases: &[LeaseTerms]) -> Vec<Generated> {
     config.rollout.max_lag = 2;
     config.rollout.partial = partial;
     config.rollout.max_new_tokens = 400;
-    let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+    let engine = CpuEngine::new(&model.config, model.layout.clone(), 1).unwrap();
     let handle = EngineHandle::start(Generator::new(model, Arc::new(config), engine)).unwrap();
     let job = |&LeaseTerms { kind, step, version }: &LeaseTerms| {
         let grant = v1::LeaseGrant {
@@ -69,7 +69,7 @@ async fn answered(partial: bool, leases: &[LeaseTerms]) -> Vec<Generated> {
 fn authors(answer: &Generated) -> Vec<Vec<u64>> {
     let Generated::Group(group) = answer else { panic!("{answer:?}") };
     let model = checkpoint();
-    let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+    let engine = CpuEngine::new(&model.config, model.layout.clone(), 1).unwrap();
     let prompt = model.processor.encode_prompt(QUESTION, &[]).unwrap();
     let policy = PolicyDist { forbidden: model.processor.forbidden_tokens(), ..PolicyDist::unmasked() };
     let pack = [Pack { prompt: &prompt, completions: group.completions.iter().map(|c| &c.tokens[..]).collect() }];

@@ -2,7 +2,7 @@
 
 use itertools::Itertools;
 use quorum_cluster::weights::PolicyVersion;
-use quorum_engine::Engine;
+use quorum_engine::{CpuEngine, Engine};
 use quorum_model::Checkpoint;
 use quorum_proto::v1;
 use quorum_rollout_worker::generator::{Generated, Generator, LeasedPrompt};
@@ -15,7 +15,7 @@ const QUESTION: &str = "<image>What is the sum?";
 fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let model = Arc::new(Checkpoint::open(&root.join("assets/model")).unwrap());
-    let engine = Engine::new(&model.config, model.layout.clone(), 2).unwrap();
+    let engine = CpuEngine::new(&model.config, model.layout.clone(), 2).unwrap();
     let params = model.load_weights().unwrap();
     let candidates = ["7", "71", "72", "x"].map(|text| model.processor.encode_text(text).unwrap());
     let lease = |row: u64, file: &str| {
@@ -36,7 +36,7 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
     let mut work = [lease(0, "img_56x56.png"), lease(1, "img_84x56.png"), lease(2, "img_56x56.png")];
     work[2].grant.candidates.clear();
     let config = quorum_core::config::load(None, &["preset=digits".into()]).unwrap();
-    let weights = Arc::new(PolicyVersion { version: 0, params: params.clone(), digest: String::new() });
+    let weights = Arc::new(PolicyVersion { version: 0, params: params.into(), digest: String::new() });
     let answers = Generator::new(model.clone(), Arc::new(config), engine.clone()).answer(&weights, &work, &|| false);
 
     let vocabulary = model.config.text.vocab_size;
@@ -51,7 +51,7 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
             let mut longer = prompt.clone();
             let mut want = 0.0;
             for &token in tokens {
-                let logits = engine.logits(&params, &longer).unwrap();
+                let logits = engine.logits(&weights.params, &longer).unwrap();
                 let last = &logits[logits.len() - vocabulary..];
                 let allowed = (0..).zip(last).filter(|(id, _)| !forbidden.contains(id));
                 want += f64::from(last[token as usize]) - allowed.map(|(_, &z)| f64::from(z).exp()).sum::<f64>().ln();
@@ -61,7 +61,7 @@ fn scores_are_log_probs_at_temperature_1_and_features_the_mean_image_token() {
             }
             assert!((f64::from(*score) - want).abs() < 1e-3, "{tokens:?}: {score} against {want}");
         }
-        let tokens = engine.image_features(&params, &[&prompt.images[0]]).unwrap();
+        let tokens = engine.image_features(&weights.params, &[&prompt.images[0]]).unwrap();
         let rows: Vec<&[f32]> = tokens.chunks(model.config.text.hidden_size).collect();
         assert_eq!(group.features.len(), rows[0].len());
         for (column, feature) in group.features.iter().enumerate() {

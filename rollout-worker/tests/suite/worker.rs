@@ -89,7 +89,6 @@ async fn groups_are_whole_and_do_not_depend_on_batching_or_threads() {
     assert_eq!(a, groups(1, false, "cpu,cpu,cpu").await);
 }
 
-#[cfg(not(feature = "cuda"))]
 #[test]
 fn a_device_that_is_not_there_is_refused_before_the_worker_joins() {
     let with = |devices: &str| {
@@ -97,7 +96,7 @@ fn a_device_that_is_not_there_is_refused_before_the_worker_joins() {
         Options::try_parse_from(line).map(|o| o.check_devices().map_err(|e| e.to_string()))
     };
     let refused = with("cuda:0").unwrap().unwrap_err();
-    assert!(refused.contains("cuda:0") && refused.contains("--features cuda"), "{refused}");
+    assert!(refused.contains("cuda:0") && refused.contains("--device auto"), "{refused}");
     assert!(with("cuda:1,cuda:1").unwrap().is_err());
     assert!(with("cpu").unwrap().is_ok());
     assert!(with("gpu").unwrap_err().to_string().contains("cuda:N"));

@@ -113,7 +113,7 @@ impl<'a> Learner<'a> {
 
     async fn publish(&mut self) -> anyhow::Result<()> {
         let epoch = self.session.epoch();
-        let weights = Arc::new(self.weights.clone());
+        let weights = self.weights.clone().into();
         publish(self.session, Whose::Policy, &weights, self.step, &params_digest(&weights), TIMEOUT).await?;
         self.published_in = epoch;
         Ok(())

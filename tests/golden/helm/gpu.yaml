@@ -241,7 +241,6 @@ spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - --device=cuda:0,cuda:1
         - --metrics=0.0.0.0:7072
         - --relay=$(POD_IP):7073
         - --join-seconds=1800
@@ -268,7 +267,7 @@ spec:
           value: /etc/quorum/member/key.pem
         - name: QUORUM_TOKEN_FILE
           value: /etc/quorum/member/token
-        image: quorum:cuda
+        image: quorum:cpu
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -294,7 +293,6 @@ spec:
         resources:
           limits:
             memory: 4Gi
-            nvidia.com/gpu: 2
           requests:
             cpu: '2'
             memory: 2Gi
@@ -320,8 +318,6 @@ spec:
           name: certs
           readOnly: true
       enableServiceLinks: false
-      nodeSelector:
-        nvidia.com/gpu.present: 'true'
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -331,10 +327,6 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 130
-      tolerations:
-      - effect: NoSchedule
-        key: nvidia.com/gpu
-        operator: Exists
       volumes:
       - emptyDir: {}
         name: cache
@@ -384,6 +376,7 @@ spec:
         - --set=train.precision=bf16
         - --set=run.dir=/var/lib/quorum/run
         - --set=learner.ranks=4
+        - --set=learner.backend=torch
         - --set=cluster.listen=0.0.0.0:7070
         - --set=cluster.http=0.0.0.0:7071
         - --set=cluster.tls_cert=/etc/quorum/coordinator/cert.pem
@@ -504,14 +497,17 @@ spec:
         - --rank=$(RANK)
         - --world=4
         - --device=cuda:0
-        - --transport=nccl
+        - --backend=torch
         - --metrics=0.0.0.0:7072
         - --join-seconds=1800
         - --log=info
         - --stay
+        - --insecure
         command:
         - learner
         env:
+        - name: HOME
+          value: /tmp
         - name: RANK
           valueFrom:
             fieldRef:
@@ -530,7 +526,7 @@ spec:
           value: /etc/quorum/member/key.pem
         - name: QUORUM_TOKEN_FILE
           value: /etc/quorum/member/token
-        image: quorum:cuda
+        image: quorum:torch
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

@@ -459,6 +459,7 @@ spec:
         - --set=train.precision=bf16
         - --set=run.dir=/var/lib/quorum/run
         - --set=learner.ranks=1
+        - --set=learner.backend=torch
         - --set=cluster.listen=0.0.0.0:7070
         - --set=cluster.http=0.0.0.0:7071
         - --set=cluster.tls_cert=/etc/quorum/coordinator/cert.pem
@@ -579,6 +580,7 @@ spec:
         - --rank=$(RANK)
         - --world=1
         - --device=cuda:0
+        - --backend=torch
         - --metrics=0.0.0.0:7072
         - --join-seconds=1800
         - --log=info
@@ -586,6 +588,8 @@ spec:
         command:
         - learner
         env:
+        - name: HOME
+          value: /tmp
         - name: RANK
           valueFrom:
             fieldRef:
@@ -604,7 +608,7 @@ spec:
           value: /etc/quorum/member/key.pem
         - name: QUORUM_TOKEN_FILE
           value: /etc/quorum/member/token
-        image: quorum:cuda
+        image: quorum:torch
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

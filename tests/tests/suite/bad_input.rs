@@ -123,11 +123,13 @@ fn resuming_nothing_names_the_directory() {
 }
 
 #[test]
-fn a_device_that_the_build_lacks_is_refused_with_the_build_command() {
+fn a_device_that_cannot_be_used_is_refused_with_a_remedy() {
     let scratch = tempfile::tempdir().expect("scratch");
     let dir = scratch.path().join("run");
     let dir_setting = format!("run.dir={}", dir.display());
-    for (device, word) in [("cuda:9", "--features cuda"), ("cpu,gpu", "no device is called \"gpu\"")] {
+    for (device, word) in
+        [("cuda:9", "--device auto"), ("cuda:0+cuda:1", "vllm serve"), ("cpu,gpu", "no device is called \"gpu\"")]
+    {
         let named = device.trim_start_matches("cpu,");
         fails_with(&["--workers", "1", "--device", device, "--set", &dir_setting], &[named, word]);
         assert!(!dir.exists(), "{device} left a run directory behind");

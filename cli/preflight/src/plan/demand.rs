@@ -25,11 +25,11 @@ pub(super) struct Workload<'a> {
 impl Workload<'_> {
     pub fn to_demand(&self, training: &Training, setting: Setting, cores: u64) -> Demand {
         let config = self.config;
-        let placement = Placement::new(setting.devices, setting.workers, config.learner.ranks, setting.room);
+        let placement = Placement::new(setting.devices, config.learner.ranks, setting.room);
         let served = setting.served || config.cluster.colocate;
         Demand {
             in_files: served && config.train.lora.rank == 0 && !config.cluster.weight_delta,
-            worker_elsewhere: served || placement.workers.first().is_some_and(|devices| on_gpu(devices)),
+            worker_elsewhere: served || on_gpu(&setting.devices.workers),
             learner_elsewhere: on_gpu(&placement.learner),
             ..training.apply(&collect_sizes(self, cores, setting.workers))
         }

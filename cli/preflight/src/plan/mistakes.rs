@@ -47,10 +47,8 @@ pub(super) fn find(request: &RunRequest, setting: Setting, plan: &mut Plan) -> L
     if reached && !found.config.model.path.is_empty() {
         model(&mut found, hub::is_model_name(&name), plan);
         let c = &found.config;
-        let devices = setting.devices;
-        let learner = (!c.learner.uses_torch()).then_some(&devices.learner[..]);
-        let sampler = (!setting.served && !c.cluster.colocate).then_some(&devices.workers[..]);
-        plan.mistakes.extend(Backends::on(learner, sampler).refusal(c.model.path.as_ref(), &name));
+        let backends = Backends::new(!c.learner.uses_torch(), !setting.served && !c.cluster.colocate);
+        plan.mistakes.extend(backends.refusal(c.model.path.as_ref(), &name));
         if found
             .model
             .take_if(|m| m.config.family.arithmetic == Arithmetic::Library && m.config.listed.is_none())

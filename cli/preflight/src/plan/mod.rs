@@ -180,8 +180,10 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
         let devices = setting.devices.learner.join(",");
         plan.mistakes.push(LaunchError::Devices { ranks, devices }.to_string());
     }
-    let placement = Placement::new(setting.devices, setting.workers, ranks, setting.room);
-    let served = setting.served || found.config.cluster.colocate;
+    let placement = Placement::new(setting.devices, ranks, setting.room);
+    if is_hypothetical && on_gpu(&placement.learner) && !found.config.learner.uses_torch() {
+        plan.mistakes.push("Quorum's own engine computes only on the CPU; write auto: before the GPUs".to_owned());
+    }
     plan.mistakes.extend(found.config.uncolocated(true, on_gpu(&placement.learner)).map(str::to_owned));
     let workload = Workload {
         config: &found.config,
@@ -191,7 +193,6 @@ fn resources(plan: &mut Plan, found: &LoadedInputs, model: &Model, setting: Sett
         batch: plan.batch.as_ref(),
     };
     let demand = workload.to_demand(&training, setting, machine.cores);
-    let placement = if served { Placement { workers: Vec::new(), ..placement } } else { placement };
     plan.gpus = GpuPlan::estimate(shapes, &demand, &placement);
     if let Some(gpus) = plan.gpus.as_mut().filter(|gpus| !gpus.fits()) {
         gpus.remedy = remedies::on_gpus(model, train, &demand, &placement);

@@ -5,9 +5,7 @@ use super::gpus::{GpuPlan, Placement};
 use super::memory::Processes;
 use super::shapes::Model;
 use super::training::training;
-use quorum_coordinator::launcher::Devices;
 use quorum_core::config::{LoraSection, Precision, TrainSection};
-use std::collections::BTreeSet;
 
 /// Rank of the adapters that are suggested.
 const RANK: u32 = 16;
@@ -30,7 +28,7 @@ pub(super) fn remedies(
     if workers > 1 {
         out.extend(estimate("--workers 1".to_owned(), train, &alone, 1));
     }
-    let s = &Setup::new(train, demand, &Placement::default());
+    let s = &Setup::new(train, demand);
     let single = [leased(s, 1), checkpointed(s), one_response(s), one_lane(s), narrow(s), frozen(s, model), adapted(s)];
     for s in single.into_iter().flatten() {
         out.extend(estimate(s.flags().replace("--set ", ""), &s.train, &s.demand, workers));
@@ -60,16 +58,15 @@ struct Setup {
     changes: Vec<(&'static str, String)>,
     train: TrainSection,
     demand: Demand,
-    placement: Placement,
 }
 
 /// Applies changes, cheapest first, until the run fits on the GPUs or no further change helps.
 pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, placement: &Placement) -> Option<Remedy> {
-    let plan = |s: &Setup| GpuPlan::estimate(&model.shapes, &trained(model, &s.train, &s.demand)?, &s.placement);
-    let mut setup = Setup::new(train, demand, placement);
+    let plan = |s: &Setup| GpuPlan::estimate(&model.shapes, &trained(model, &s.train, &s.demand)?, placement);
+    let mut setup = Setup::new(train, demand);
     let mut found = plan(&setup)?;
     // After each improvement, start again from the cheapest change.
-    let changes = [apart, checkpointed, one_response, half_the_lease, narrow, adapted];
+    let changes = [checkpointed, one_response, half_the_lease, narrow, adapted];
     let better = |setup: &Setup, found: &GpuPlan| {
         let tried = changes.iter().filter_map(|change| change(setup)).filter_map(|next| plan(&next).map(|p| (next, p)));
         tried.into_iter().find(|(_, then)| then.excess() < found.excess())
@@ -81,8 +78,8 @@ pub(super) fn on_gpus(model: &Model, train: &TrainSection, demand: &Demand, plac
 }
 
 impl Setup {
-    fn new(train: &TrainSection, demand: &Demand, placement: &Placement) -> Self {
-        Self { changes: Vec::new(), train: train.clone(), demand: demand.clone(), placement: placement.clone() }
+    fn new(train: &TrainSection, demand: &Demand) -> Self {
+        Self { changes: Vec::new(), train: train.clone(), demand: demand.clone() }
     }
 
     fn flags(&self) -> String {
@@ -94,24 +91,6 @@ impl Setup {
         self.changes.push((key, value.to_string()));
         self
     }
-}
-
-/// Moves the workers off the learner's GPUs.
-fn apart(s: &Setup) -> Option<Setup> {
-    let mut others: Vec<String> = s.placement.workers.concat();
-    let before = others.len();
-    let mut seen = BTreeSet::new();
-    others.retain(|device| !s.placement.learner.contains(device) && seen.insert(device.clone()));
-    let shared = !others.is_empty() && others.len() < before;
-    shared.then(|| {
-        let devices = Devices { workers: others.clone(), learner: s.placement.learner.clone() };
-        let workers = s.placement.workers.len().min(others.len()) as u64;
-        let placement = Placement::new(&devices, workers, s.placement.learner.len() as u32, s.placement.room);
-        Setup { placement, ..s.clone() }
-            .with("--learner-device ", devices.learner.join(","))
-            .with("--device ", others.join(","))
-            .with("--workers ", workers)
-    })
 }
 
 fn checkpointed(s: &Setup) -> Option<Setup> {

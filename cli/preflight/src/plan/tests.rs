@@ -156,46 +156,16 @@ fn paper(m: &Model) -> (TrainSection, Demand) {
     (train, d)
 }
 
-fn placement_on(device: &str, learner: &str, workers: u64) -> Placement {
-    let list = |text: &str| text.split(',').map(str::to_owned).collect();
-    Placement::new(&Devices { workers: list(device), learner: list(learner) }, workers, 1, Some(80 << 30))
-}
-
 #[test]
-fn a_gpu_holds_what_computes_on_it() {
+fn a_rank_that_does_not_fit_its_gpu_comes_with_a_remedy() {
     let m = model("qwen2.5-vl-7b");
     let (train, d) = paper(&m);
-    let s = &m.shapes;
-    let elements = m.shapes.elements;
-    let plan = GpuPlan::estimate(s, &d, &placement_on("cuda:1,cuda:2", "cuda:0", 1)).unwrap();
-    // Weights in bf16, plus the largest tensor while loading.
-    // Gradients in f32, plus the largest twice while accumulating.
-    assert_eq!(plan.worker.weights, 2 * elements + 4 * s.largest);
-    assert_eq!((plan.learner.gradients, plan.learner.kv), (4 * elements + 8 * s.largest, 0));
-    // 28 layers × 4 heads × 128 × 2 bytes, keys and values: 160 responses of 2,048 tokens, 16 prompts of 700 twice.
-    assert_eq!(plan.worker.kv, 28 * 4 * 128 * 2 * 2 * (160 * 2048 + 2 * 16 * 700));
-    let holds: Vec<String> = plan.gpus.iter().map(|g| format!("{} {}", g.name, g.holds.join("+"))).collect();
-    assert_eq!(holds, ["cuda:0 learner", "cuda:1 worker 0", "cuda:2 worker 0"]);
-    assert!(plan.fits(), "{plan:#?}");
-
-    let shared = placement_on("cuda:0,cuda:1", "cuda:0,cuda:1", 2);
-    let mut plan = GpuPlan::estimate(s, &d, &shared).unwrap();
-    assert_eq!(plan.gpus[0].used, plan.learner.total() + plan.worker.total());
-    assert_eq!(plan.gpus.iter().map(|g| g.fits).collect::<Vec<_>>(), [Some(false), Some(true)]);
-    plan.remedy = remedies::on_gpus(&m, &train, &d, &shared);
-    let remedy = plan.remedy.clone().unwrap();
-    assert_eq!(remedy.change, "--learner-device cuda:0 --device cuda:1 --workers 1");
-    assert!(remedy.fits);
-    assert!(remedy.total < 80 << 30);
-    let text = super::text(&Plan { gpus: Some(plan), ..Plan::default() }, 100);
-    println!("{text}");
-    assert!(text.contains("cuda:0") && text.contains("does not fit (learner, worker 0)"), "{text}");
-
-    // The model is split over two GPUs.
-    let joined = GpuPlan::estimate(s, &d, &placement_on("cuda:0+cuda:1", "cuda:0+cuda:1", 1)).unwrap();
-    assert_eq!(joined.gpus.len(), 2);
-    assert!(joined.learner.gradients < 3 * elements + 8 * s.largest);
-    assert_eq!(GpuPlan::estimate(s, &d, &placement_on("cpu", "cpu", 2)), None);
+    let d = Demand { torch: true, ..d };
+    let on = |device: &str| Placement { learner: vec![device.into()], room: Some(80 << 30) };
+    assert!(!GpuPlan::estimate(&m.shapes, &d, &on("cuda:0")).unwrap().fits());
+    let remedy = remedies::on_gpus(&m, &train, &d, &on("cuda:0")).unwrap();
+    assert!(remedy.fits && remedy.change.contains("train.lora.rank"), "{remedy:?}");
+    assert_eq!(GpuPlan::estimate(&m.shapes, &d, &on("cpu")), None);
 }
 
 #[test]
@@ -204,7 +174,7 @@ fn the_papers_run_fits_eight_colocated_ranks_but_not_one() {
     let planned = |ranks: u32| {
         let d = Demand { torch: true, colocate: true, ranks: ranks.into(), ..paper(&m).1 };
         let devices = Devices { workers: Vec::new(), learner: (0..ranks).map(|i| format!("cuda:{i}")).collect() };
-        let placement = Placement::new(&devices, 1, ranks, Some(80 << 30));
+        let placement = Placement::new(&devices, ranks, Some(80 << 30));
         (GpuPlan::estimate(&m.shapes, &d, &placement).unwrap(), learner(&m.shapes, &d).total())
     };
     let (plan, host) = planned(8);

@@ -28,11 +28,10 @@ const MEMORY_ROWS: [MemoryRow; 11] = [
     ("total", Footprint::total),
 ];
 
-const ON_GPU: [OfGpu; 9] = [
+const ON_GPU: [OfGpu; 8] = [
     ("weights", |f| f.weights),
     ("gradients", |f| f.gradients),
     ("optimiser", |f| f.optimizer),
-    ("KV cache", |f| f.kv),
     ("activations", |f| f.activations),
     ("workspace", |f| f.workspace),
     ("margin", |f| f.margin),
@@ -243,15 +242,10 @@ fn memory_text(out: &mut Sheet, m: &MemoryPlan) {
 }
 
 fn gpu_text(out: &mut Sheet, plan: &GpuPlan) {
-    let _ = writeln!(out, "GPU memory, peak of each process on one device (from the code, not measured yet)");
-    let mut rows = vec![["", "worker", "learner"].map(str::to_owned)];
-    for (name, get) in ON_GPU {
-        let [w, l] = [&plan.worker, &plan.learner].map(get);
-        if w + l > 0 {
-            rows.push([format!("  {name}"), cell(w), cell(l)]);
-        }
+    let _ = writeln!(out, "GPU memory, peak of each learner rank (from the code, not measured yet)");
+    for (name, get) in ON_GPU.into_iter().filter(|(_, get)| get(&plan.learner) > 0) {
+        line(out, name, bytes(get(&plan.learner)));
     }
-    write_table(&mut out.text, &MEMORY_COLUMNS, 1, &rows);
     for turn in &plan.phases {
         let [all, server, learner] = [turn.server + turn.learner, turn.server, turn.learner].map(bytes);
         line(out, &format!("while {}", turn.phase), format!("{all}: vLLM {server}, learner {learner}"));

@@ -24,7 +24,7 @@ use super::RunOptions;
 use anyhow::ensure;
 use quorum_cluster::gpus::{self, AUTO, Card};
 use quorum_cluster::logging::notify;
-use quorum_coordinator::launcher::{self, Devices};
+use quorum_coordinator::launcher::Devices;
 use quorum_core::config::{self, RunConfig};
 use quorum_hub::{self as hub, Part};
 use quorum_preflight::plan::auto::check_sampling;
@@ -60,8 +60,7 @@ pub(crate) fn has_bundled_model(config: &RunConfig) -> bool {
 }
 
 impl RunOptions {
-    /// Takes `auto` out of `--device`. If Quorum's own engine cannot use them, `cuda:N,…` means the same for those
-    /// GPUs.
+    /// Takes `auto` out of `--device`. `cuda:N,…` means the same for those GPUs.
     pub(crate) fn recognize_auto(&mut self) -> anyhow::Result<()> {
         let is_auto = self.device.iter().any(|device| device == AUTO);
         ensure!(
@@ -76,13 +75,9 @@ impl RunOptions {
 
     fn names_gpus_for_servers(&self) -> bool {
         let are_gpus = !self.device.is_empty() && self.device.iter().all(|name| gpus::parse_ordinal(name).is_some());
-        if !(are_gpus || self.device == ["cuda"])
-            || !self.engine_url.is_empty()
-            || gpus::find_cards().is_ok_and(|cards| cards.is_empty())
-        {
-            return false;
-        }
-        !launcher::has_native_cuda()
+        (are_gpus || self.device == ["cuda"])
+            && self.engine_url.is_empty()
+            && !gpus::find_cards().is_ok_and(|cards| cards.is_empty())
     }
 
     /// Remembers the flags as typed. Until GPUs are chosen, everything is on the CPU.

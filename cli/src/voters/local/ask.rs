@@ -118,7 +118,7 @@ impl LocalVoter {
             options.engine = None;
             options.engine_nccl = None;
             options.engine_dir = None;
-            if !self.supports_devices {
+            if self.is_contrastive {
                 options.device.clear();
             }
         }

@@ -25,8 +25,6 @@ pub(in crate::voters) struct LocalVoter {
     /// The most bytes that the captions of the list add to each prompt of a lease.
     caption_bytes: usize,
     has_fixed_image_size: bool,
-    /// Whether it can run on the devices of `--device`.
-    pub(super) supports_devices: bool,
     /// Whether it samples on the command's servers.
     pub uses_servers: bool,
     /// Whether it matches images to captions instead of answering questions.
@@ -82,7 +80,6 @@ impl LocalVoter {
             has_fixed_image_size: family.has_own_processor()
                 || processor.image_processor().is_some_and(|images| images.splits().is_some()),
             uses_servers,
-            supports_devices: family.arithmetic == Arithmetic::Everywhere || options.device.is_empty(),
             is_contrastive,
         })
     }

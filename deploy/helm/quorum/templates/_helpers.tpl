@@ -19,15 +19,15 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
-{{/* Image of a process with that many GPUs: (dict "root" $ "gpus" n), and "tag" for another default */}}
+{{/* Image of a process: (dict "root" $), and "tag" for another default */}}
 {{- define "quorum.image" -}}
-{{- $tag := .root.Values.image.tag | default .tag | default (ternary "cuda" "cpu" (gt (int .gpus) 0)) -}}
+{{- $tag := .root.Values.image.tag | default .tag | default "cpu" -}}
 {{ .root.Values.image.repository }}:{{ $tag }}
 {{- end -}}
 
-{{/* "torch" if the values or the run's settings name that backend, else empty. */}}
+{{/* "torch" if the learner has GPUs, or if the values or the run's settings name that backend, else empty. */}}
 {{- define "quorum.torch" -}}
-{{- if has "torch" (list .Values.learner.backend (get (.Values.run.settings | default dict) "learner.backend")) }}torch{{ end -}}
+{{- if or (gt (int .Values.learner.gpus) 0) (has "torch" (list .Values.learner.backend (get (.Values.run.settings | default dict) "learner.backend"))) }}torch{{ end -}}
 {{- end -}}
 
 {{/* A learner pod has a rank for each of its GPUs, because NCCL reaches other pods only over the network. */}}
@@ -157,11 +157,14 @@ livenessProbe:
 
 {{/* What cannot work is said before anything is made. */}}
 {{- define "quorum.check" -}}
-{{- if and (gt (int .Values.learner.ranks) 1) (eq (int .Values.learner.gpus) 0) (not (include "quorum.torch" .)) -}}
-{{- fail "learner.ranks > 1 needs learner.backend: torch or learner.gpus: 1: between pods, native ranks are connected by NCCL (MPI clusters: deploy/slurm)" -}}
+{{- if and (gt (int .Values.learner.ranks) 1) (not (include "quorum.torch" .)) -}}
+{{- fail "learner.ranks > 1 needs learner.backend: torch or learner.gpus: 1, because native ranks need MPI (deploy/slurm)" -}}
 {{- end -}}
 {{- if mod (int .Values.learner.ranks) (int (include "quorum.ranksPerPod" .)) -}}
 {{- fail "learner.ranks must be a multiple of learner.gpus: each learner pod has one rank for each of its GPUs" -}}
+{{- end -}}
+{{- if and (gt (int .Values.workers.gpus) 0) (not .Values.workers.engine.image) -}}
+{{- fail "workers.gpus needs workers.engine.image and workers.engine.model, because only vLLM samples on GPUs" -}}
 {{- end -}}
 {{- if and .Values.workers.engine.image (or (not .Values.workers.engine.model) (eq (int .Values.workers.gpus) 0)) -}}
 {{- fail "workers.engine.image needs workers.engine.model, what vLLM loads, and workers.gpus, which it computes on" -}}

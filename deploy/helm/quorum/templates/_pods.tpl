@@ -18,7 +18,7 @@ spec:
   {{- end }}
   containers:
     - name: coordinator
-      image: {{ include "quorum.image" (dict "root" . "gpus" 0) }}
+      image: {{ include "quorum.image" (dict "root" .) }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       command: [coordinator]
       args:
@@ -117,7 +117,7 @@ spec:
   {{- end }}
   containers:
     - name: learner
-      image: {{ include "quorum.image" (dict "root" . "gpus" .Values.learner.gpus "tag" $torch) }}
+      image: {{ include "quorum.image" (dict "root" . "tag" $torch) }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       command: [learner]
       args:
@@ -133,8 +133,6 @@ spec:
         {{- end }}
         {{- if $torch }}
         - --backend=torch
-        {{- else if gt (int .Values.learner.ranks) 1 }}
-        - --transport=nccl
         {{- end }}
         - --metrics=0.0.0.0:7072
         - --join-seconds=1800

@@ -1,8 +1,6 @@
 {{- $name := include "quorum.fullname" . -}}
 {{- $engine := .Values.workers.engine -}}
-{{- /* GPUs of the pod, and of the worker itself. */ -}}
 {{- $all := int .Values.workers.gpus -}}
-{{- $gpus := ternary 0 $all (ne $engine.image "") -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -85,15 +83,10 @@ spec:
       {{- end }}
       containers:
         - name: worker
-          image: {{ include "quorum.image" (dict "root" . "gpus" $gpus) }}
+          image: {{ include "quorum.image" (dict "root" .) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [rollout-worker]
           args:
-            {{- if $gpus }}
-            {{- $devices := list }}
-            {{- range $i := until $gpus }}{{ $devices = append $devices (printf "cuda:%d" $i) }}{{ end }}
-            - --device={{ join "," $devices }}
-            {{- end }}
             {{- if $engine.image }}
             - --engine-url=http://127.0.0.1:8000
             - --engine-dir=/engine
@@ -127,11 +120,7 @@ spec:
           {{- include "quorum.probes" (dict "root" . "port" "metrics" "ready" "/readyz") | nindent 10 }}
           {{- include "quorum.containerSecurity" . | nindent 10 }}
           resources:
-            {{- $resources := deepCopy .Values.workers.resources }}
-            {{- if $gpus }}
-            {{- $resources = mergeOverwrite $resources (dict "limits" (merge (dict "nvidia.com/gpu" $gpus) (default dict $resources.limits))) }}
-            {{- end }}
-            {{- toYaml $resources | nindent 12 }}
+            {{- toYaml .Values.workers.resources | nindent 12 }}
           volumeMounts:
             - { name: cache, mountPath: /var/lib/quorum }
             - { name: tmp, mountPath: /tmp }

@@ -4,7 +4,7 @@ use super::{Fixture, Report, Result, ids, max_diff};
 use quorum_core::seed::SampleKey;
 use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
-use quorum_engine::{GenRequest, PolicyDist};
+use quorum_engine::{Engine, GenRequest, PolicyDist};
 use quorum_model::{EncodedImage, EncodedPrompt};
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! The gradient of the summed log-probs of each case's `completion`, element by element.
 
 use super::{Fixture, Report, Result, ids, max_diff};
-use quorum_engine::{AdamW, Pack, PackScores, PolicyDist, Trainer};
+use quorum_engine::{AdamW, CpuTrainer, Pack, PackScores, PolicyDist};
 
 pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
     let completions: Vec<Vec<u32>> = f.cases().iter().map(|case| ids(&case["completion"])).collect();
@@ -11,7 +11,7 @@ pub fn check(f: &Fixture, report: &mut Report) -> Result<()> {
     let packs: Vec<Pack> =
         f.prompts.iter().zip(&completions).map(|(prompt, c)| Pack { prompt, completions: vec![c] }).collect();
     let ones = |_, scores: &PackScores| scores.logprobs.iter().map(|row| vec![1.0; row.len()]).collect();
-    let mut trainer = Trainer::new(f.engine.clone(), 2, AdamW::default());
+    let mut trainer = CpuTrainer::new(f.engine.clone(), 2, AdamW::default());
     trainer.accumulate(&f.weights, &packs, &PolicyDist::unmasked(), &ones)?;
     let gradient = trainer.gradient();
     for entry in f.checkpoint.layout.entries() {

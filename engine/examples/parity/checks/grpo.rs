@@ -2,7 +2,7 @@
 
 use super::{Fixture, Report, Result, max_diff};
 use quorum_core::objective::{Aggregation, GrpoRule, KlEstimator, Sequence, grpo, normaliser};
-use quorum_engine::{AdamW, Pack, PackScores, PolicyDist, Trainer};
+use quorum_engine::{AdamW, CpuTrainer, Engine, HostWeights, Pack, PackScores, PolicyDist};
 use serde_json::Value;
 use std::sync::Mutex;
 
@@ -99,8 +99,8 @@ fn rule(v: &Value) -> GrpoRule {
 
 /// Accumulates one batch; returns its loss.
 fn accumulate(
-    trainer: &mut Trainer,
-    weights: &[f32],
+    trainer: &mut CpuTrainer,
+    weights: &HostWeights,
     frozen: &Frozen,
     packs: &[Pack],
     rule: &GrpoRule,
@@ -142,7 +142,7 @@ fn variant_check(
     v: &Value,
     report: &mut Report,
 ) -> Result<()> {
-    let mut trainer = Trainer::new(f.engine.clone(), 2, AdamW::default());
+    let mut trainer = CpuTrainer::new(f.engine.clone(), 2, AdamW::default());
     let loss = accumulate(&mut trainer, &f.weights, frozen, packs, &rule(v), v["old"] == "self")?;
     report.check(&format!("grpo.{name}.loss"), (loss - v["loss"].as_f64().unwrap_or(f64::NAN)).abs(), 1e-4);
     let gradient = trainer.gradient();
@@ -186,7 +186,7 @@ fn adamw(f: &Fixture, frozen: &Frozen, packs: &[Pack], report: &mut Report) -> R
         weight_decay: number("weight_decay"),
         max_grad_norm: number("max_grad_norm"),
     };
-    let mut trainer = Trainer::new(f.engine.clone(), 2, optim);
+    let mut trainer = CpuTrainer::new(f.engine.clone(), 2, optim);
     let mut weights = f.weights.clone();
     for (i, h) in info["history"].as_array().into_iter().flatten().enumerate() {
         let loss = accumulate(&mut trainer, &weights, frozen, packs, &rule(variant), false)?;

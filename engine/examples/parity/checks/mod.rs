@@ -7,7 +7,7 @@ mod grpo;
 mod images;
 mod tensors;
 
-use quorum_engine::{Devices, Engine};
+use quorum_engine::{CpuEngine, HostWeights};
 use quorum_model::{Checkpoint, EncodedPrompt, Partition};
 use serde_json::Value;
 use std::error::Error;
@@ -42,21 +42,21 @@ impl Report {
 pub struct Fixture {
     pub dir: PathBuf,
     pub checkpoint: Checkpoint,
-    pub weights: Vec<f32>,
-    pub engine: Engine,
+    pub weights: HostWeights,
+    pub engine: CpuEngine,
     pub json: Value,
     pub tensors: Tensors,
     /// Prompts of the cases, in order.
     pub prompts: Vec<EncodedPrompt>,
 }
 
-/// All checks of one directory, with the engine on `devices`.
-pub fn run(dir: &Path, devices: impl Into<Devices>) -> Result<Report> {
+/// All checks of one directory.
+pub fn run(dir: &Path) -> Result<Report> {
     let mut report = Report::default();
     let checkpoint = Checkpoint::open(dir)?;
-    let weights = checkpoint.load_weights()?;
+    let weights = checkpoint.load_weights()?.into();
     let parts = Partition::full(checkpoint.layout.clone());
-    let engine = Engine::loader_on(devices, &checkpoint.config, parts, false, 2)?.finish()?;
+    let engine = CpuEngine::loader(&checkpoint.config, parts, false, 2)?.finish()?;
     let json: Value = serde_json::from_slice(&std::fs::read(dir.join("expected.json"))?)?;
     let tensors = Tensors::read(&dir.join("expected.safetensors"))?;
     let mut fixture = Fixture { dir: dir.to_owned(), checkpoint, weights, engine, json, tensors, prompts: Vec::new() };

@@ -5,13 +5,15 @@ use quorum_core::config::{LoraSection, TrainSection};
 use quorum_core::seed::SampleKey;
 use quorum_core::task::TaskKind;
 use quorum_core::types::Sampling;
-use quorum_engine::{Device, Devices, Engine, EngineError, GenRequest, Loader, Pack, PackScores, PolicyDist, Sample};
+use quorum_engine::{
+    CpuEngine, Engine, EngineError, GenRequest, HostWeights, Loader, Pack, PackScores, PolicyDist, Sample,
+};
 use quorum_model::{AlphaMode, Checkpoint, EncodedPrompt, FeatureCache, Partition, RawTensor, SaveDtype, to_rgb};
 use std::path::PathBuf;
 
 pub struct Model {
     pub checkpoint: Checkpoint,
-    pub weights: Vec<f32>,
+    pub weights: HostWeights,
     pub prompts: Vec<EncodedPrompt>,
 }
 
@@ -19,7 +21,7 @@ pub fn fixture(name: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures")).join(name)
 }
 
-/// The fixtures of the families that every backend computes.
+/// The fixtures of the families without a recurrent layer.
 pub const FAMILIES: [&str; 9] = [
     "qwen2_5_vl",
     "qwen2_text",
@@ -45,7 +47,7 @@ pub fn model() -> Model {
 /// A fixture with prompts of different lengths, and of different images if the model sees.
 pub fn model_of(name: &str) -> Model {
     let checkpoint = Checkpoint::open(&fixture(name)).unwrap();
-    let weights = checkpoint.load_weights().unwrap();
+    let weights = checkpoint.load_weights().unwrap().into();
     let sees = checkpoint.config.vision.is_some();
     let image = |n: &str| to_rgb(&image::open(fixture("images").join(n)).unwrap(), AlphaMode::White);
     let encode = |text: &str, images: &[&str]| {
@@ -75,17 +77,17 @@ pub fn model_sized(hidden: usize, vocab: usize) -> Model {
     text.vocab_size = vocab;
     text.num_layers = 1;
     m.checkpoint.layout = quorum_model::Layout::from_config(&m.checkpoint.config).into();
-    m.weights = quorum_model::random_weights(&m.checkpoint.config, 1);
+    m.weights = quorum_model::random_weights(&m.checkpoint.config, 1).into();
     m
 }
 
 impl Model {
-    pub fn engine(&self, threads: usize) -> Engine {
-        Engine::new(&self.checkpoint.config, self.checkpoint.layout.clone(), threads).unwrap()
+    pub fn engine(&self, threads: usize) -> CpuEngine {
+        CpuEngine::new(&self.checkpoint.config, self.checkpoint.layout.clone(), threads).unwrap()
     }
 
     /// The flat trainable parameters of `e`: the model's own tensors, and adapters whose B is not zero.
-    pub fn trainable_params(&self, e: &Engine) -> Vec<f32> {
+    pub fn trainable_params(&self, e: &CpuEngine) -> HostWeights {
         let mut params = adapters(e);
         for entry in e.layout().entries() {
             if let Some(own) = self.checkpoint.layout.get(&entry.name) {
@@ -147,26 +149,25 @@ pub fn with_projector(mut train: TrainSection) -> TrainSection {
 }
 
 /// An engine in which nothing learns, as that of a sample-only run.
-pub fn frozen(on: Device, checkpoint: &Checkpoint, weights: &[f32], cache: Option<FeatureCache>) -> Engine {
+pub fn frozen(checkpoint: &Checkpoint, weights: &[f32], cache: Option<FeatureCache>) -> CpuEngine {
     let parts = Partition::all_frozen(checkpoint.layout.clone());
-    filled(Engine::loader_on(on, &checkpoint.config, parts, false, 2).unwrap().with_cache(cache), checkpoint, weights)
+    filled(CpuEngine::loader(&checkpoint.config, parts, false, 2).unwrap().with_cache(cache), checkpoint, weights)
         .unwrap()
 }
 
 /// An engine for `train` whose frozen tensors come from `weights`, the flat parameters of the whole checkpoint.
 pub fn loaded(
-    on: impl Into<Devices>,
     checkpoint: &Checkpoint,
     weights: &[f32],
     train: &TrainSection,
     bf16: bool,
     threads: usize,
-) -> Result<Engine, EngineError> {
+) -> Result<CpuEngine, EngineError> {
     let parts = Partition::from_config(&checkpoint.config, &checkpoint.layout, train).unwrap();
-    filled(Engine::loader_on(on, &checkpoint.config, parts, bf16, threads)?, checkpoint, weights)
+    filled(CpuEngine::loader(&checkpoint.config, parts, bf16, threads)?, checkpoint, weights)
 }
 
-pub fn filled(mut loader: Loader, checkpoint: &Checkpoint, weights: &[f32]) -> Result<Engine, EngineError> {
+pub fn filled(mut loader: Loader, checkpoint: &Checkpoint, weights: &[f32]) -> Result<CpuEngine, EngineError> {
     for e in checkpoint.layout.entries() {
         let bytes: Vec<u8> = weights[e.range.clone()].iter().flat_map(|x| x.to_le_bytes()).collect();
         loader.put(&e.name, &RawTensor::new(SaveDtype::F32, &bytes)).unwrap();
@@ -175,14 +176,14 @@ pub fn filled(mut loader: Loader, checkpoint: &Checkpoint, weights: &[f32]) -> R
 }
 
 /// Flat trainable parameters with adapters whose B is not zero. Everything else is zero.
-pub fn adapters(engine: &Engine) -> Vec<f32> {
+pub fn adapters(engine: &CpuEngine) -> HostWeights {
     let mut params = engine.partition().fresh_adapters(3);
     for e in engine.layout().entries().iter().filter(|e| e.name.contains("lora_B")) {
         for (i, x) in params[e.range.clone()].iter_mut().enumerate() {
             *x = ((i * 37 + e.range.start) % 101) as f32 * 0.002 - 0.1;
         }
     }
-    params
+    params.into()
 }
 
 /// Uneven dL/dlogp for pack `i`.

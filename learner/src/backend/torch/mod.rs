@@ -48,7 +48,7 @@ pub(crate) struct Torch {
 impl Torch {
     /// Creates the backend and loads the frozen weights.
     pub fn open(cx: Context<'_>, python: Rc<Python>, options: &Options, optim: AdamW) -> Result<Self, LearnerError> {
-        let state_bytes: u64 = python.call("build", settings::describe(&cx, &options.device, optim)?)?;
+        let state_bytes: u64 = python.call("build", settings::describe(&cx, options.device, optim)?)?;
         tracing::info!(state_bytes, "model and optimiser sharded");
         if cx.group.leads() {
             files::remove_leftovers(&cx.run_dir.join("checkpoints"), |name| name.starts_with(".tmp-"));
@@ -201,7 +201,7 @@ impl Backend for Torch {
         Ok((stats, Duration::ZERO))
     }
 
-    fn update_teacher(&mut self, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
+    fn update_teacher(&mut self, _: Context<'_>, teacher: Teacher, rate: f32) -> Result<(), LearnerError> {
         self.python.call("follow", json!({"copy": teacher, "rate": rate}))
     }
 

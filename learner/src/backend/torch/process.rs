@@ -5,7 +5,7 @@ use crate::collective::{CollectiveError, Interrupt, Timeout};
 use crate::error::LearnerError;
 use quorum_cluster::os::Signal;
 use quorum_cluster::process::{Child, ask, dies_with_us, poll_for, python};
-use quorum_engine::{Device, Devices};
+use quorum_engine::Device;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -21,21 +21,18 @@ const INSTALL_HINT: &str = "in Quorum's source directory, run: python3 -m pip in
 /// Generous, because importing torch from a network file system and opening a GPU are slow.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(240);
 
-fn build_command(verb: &str, devices: &Devices) -> Result<Command, LearnerError> {
-    if devices.count() > 1 || devices.first() == Device::CandleCpu {
-        return Err(LearnerError::torch(format!("it cannot use {devices}; give each rank one device, cpu or cuda:N")));
-    }
+fn build_command(verb: &str, device: Device) -> Command {
     let mut command = python();
-    command.args(["-m", "quorum_torch", verb, PROTOCOL, &devices.to_string()]);
-    Ok(command)
+    command.args(["-m", "quorum_torch", verb, PROTOCOL, &device.to_string()]);
+    command
 }
 
 /// Checks that Python can compute on this device, and returns the versions of its packages.
 ///
 /// # Errors
 /// What is missing, and how to get it.
-pub fn check(devices: &Devices) -> Result<String, LearnerError> {
-    let mut command = build_command("check", devices)?;
+pub fn check(device: Device) -> Result<String, LearnerError> {
+    let mut command = build_command("check", device);
     ask(&mut command, CHECK_TIMEOUT).map_err(explain_check_failure)
 }
 
@@ -73,17 +70,17 @@ pub(crate) struct Python {
 
 impl Python {
     pub(super) fn start(
-        devices: &Devices,
+        device: Device,
         threads: usize,
         timeout: Timeout,
         outage: Interrupt,
         fencing_delay: Duration,
     ) -> Result<Self, LearnerError> {
-        check(&Device::Cpu.into())?;
+        check(Device::Cpu)?;
         let start_error = |source| LearnerError::Start { what: "python3", source };
         let (requests, stdin) = Channel::pair(timeout.clone()).map_err(start_error)?;
         let (checkpoints, stdout) = Channel::pair(timeout).map_err(start_error)?;
-        let mut command = build_command("serve", devices)?;
+        let mut command = build_command("serve", device);
         command.stdin(stdin).stdout(stdout).env("OMP_NUM_THREADS", threads.to_string());
         dies_with_us(&mut command, Signal::KILL);
         let child = Child::spawn(&mut command).map_err(start_error)?.into();

@@ -63,7 +63,7 @@ impl Ranks {
         let fencing_seconds =
             if world_rank.world > 1 { FENCING_HEARTBEATS * config.cluster.heartbeat_seconds } else { 0.0 };
         let outage = connection.watch_for_outage();
-        let python = Python::start(&options.device, threads, timeout, outage, seconds(fencing_seconds + 1.0))?;
+        let python = Python::start(options.device, threads, timeout, outage, seconds(fencing_seconds + 1.0))?;
 
         let rendezvous_file = run_dir.join(&*name);
         let group = json!({

@@ -4,16 +4,16 @@ use crate::backend::Context;
 use crate::error::LearnerError;
 use quorum_core::config::Precision;
 use quorum_core::footprint;
-use quorum_engine::{AdamW, Devices};
+use quorum_engine::{AdamW, Device};
 use quorum_model::spec::ImageLayout;
 use quorum_model::{Layout, ModelConfig, Projection};
 use serde_json::{Value, json};
 
 /// Returns the arguments of Python's `build`.
-pub(super) fn describe(cx: &Context<'_>, devices: &Devices, optim: AdamW) -> Result<Value, LearnerError> {
+pub(super) fn describe(cx: &Context<'_>, device: Device, optim: AdamW) -> Result<Value, LearnerError> {
     let train = &cx.config.train;
     let projector = describe_projector_adapter(cx)?;
-    let logits = if devices.is_cuda() { footprint::GPU_LOGITS } else { footprint::LOGITS };
+    let logits = if device.is_cuda() { footprint::GPU_LOGITS } else { footprint::LOGITS };
     Ok(json!({
         "settings": {
             "model_dir": cx.model_dir.to_string_lossy(),

@@ -85,9 +85,8 @@ async fn it_starts_the_ranks_of_its_machine_and_ends_with_them() {
     assert_eq!(fake.inside().left, ["done"]);
 }
 
-#[cfg(not(feature = "cuda"))]
 #[tokio::test]
-async fn its_check_says_that_a_build_without_cuda_is_not_broken() {
+async fn its_check_says_that_lacking_an_engine_for_gpus_is_no_fault() {
     let (_fake, running) = coordinator("").await;
     let (status, log) = end(member(LEARNER, &running, &["--check-device", "--device", "cuda:0"])).await;
     assert_eq!(status, i32::from(quorum_cluster::process::NOT_INSTALLED), "{log}");

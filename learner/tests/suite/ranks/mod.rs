@@ -4,10 +4,12 @@
 
 use itertools::Itertools;
 use quorum_core::config::Reduction;
-use quorum_engine::{AdamW, Engine, Pack, PackScores, PolicyDist, StepStats, Trainer};
+use quorum_engine::{
+    AdamW, CpuEngine, CpuTrainer, Engine, HostWeights, Pack, PackScores, PolicyDist, Share, StepStats, Trainer,
+    TrainerSettings,
+};
 use quorum_learner::collective::{Collective, OneRank, shares};
-use quorum_learner::share::Share;
-use quorum_learner::zero::{StepError, Zero};
+use quorum_learner::zero::{StepError, take_step};
 use quorum_model::{Checkpoint, EncodedPrompt};
 use std::path::Path;
 
@@ -53,21 +55,19 @@ fn completions(i: usize) -> Vec<Vec<u32>> {
 /// One rank of a group at work.
 struct Rank {
     share: Share,
-    zero: Zero,
-    trainer: Trainer,
-    weights: Vec<f32>,
+    trainer: CpuTrainer,
+    weights: HostWeights,
 }
 
 impl Rank {
     fn new(ranks: &dyn Collective, reduction: Reduction) -> Result<Self, StepError> {
         let model = checkpoint();
-        let weights = model.load_weights().expect("the fixture has weights");
-        let engine = Engine::new(&model.config, model.layout.clone(), 1)?;
+        let weights = model.load_weights().expect("the fixture has weights").into();
+        let engine = CpuEngine::new(&model.config, model.layout.clone(), 1)?;
         let share = Share { rank: ranks.rank(), world: ranks.world(), lanes: LANES };
-        let zero = Zero::new(engine.layout().total(), share, reduction);
         let optim = AdamW { max_grad_norm: 0.5, ..AdamW::default() };
-        let trainer = Trainer::sharded(engine, share.own_lanes(), optim, zero.owned());
-        Ok(Self { share, zero, trainer, weights })
+        let trainer = engine.trainer(TrainerSettings { share, reduction, ..TrainerSettings::new(LANES, optim) });
+        Ok(Self { share, trainer, weights })
     }
 
     /// Adds the gradient of this rank's packs of a batch. `scale` multiplies the pull on its log-probs.
@@ -90,7 +90,7 @@ impl Rank {
     }
 
     fn step(&mut self, ranks: &mut dyn Collective, count: usize) -> Result<StepStats, StepError> {
-        self.zero.step(ranks, &mut self.trainer, &mut self.weights, count, 1e-3)
+        Ok(take_step(ranks, &mut self.trainer, &mut self.weights, count, 1e-3)?.stats)
     }
 }
 
@@ -103,16 +103,12 @@ pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<RankOut
     let mut stats = Vec::new();
     for (step, count) in BATCHES.into_iter().enumerate() {
         rank.accumulate(step, count, 1.0)?;
-        if world == 1 {
-            gradients.push(rank.trainer.gradient().to_vec());
-            rank.trainer.clear();
-        } else {
-            rank.zero.reduce(ranks, &mut rank.trainer, count)?;
-            let mut whole = vec![0.0; total];
-            whole[rank.zero.owned()].copy_from_slice(rank.zero.gradient());
-            ranks.all_gather(&mut whole, &shares(total, world))?;
-            gradients.push(whole);
-        }
+        rank.trainer.reduce(ranks, count)?;
+        let mut whole = vec![0.0; total];
+        whole[rank.trainer.owned()].copy_from_slice(rank.trainer.summed_gradient());
+        ranks.all_gather(&mut whole, &shares(total, world))?;
+        gradients.push(whole);
+        rank.trainer.clear_gradient();
     }
     for (step, count) in BATCHES.into_iter().enumerate() {
         rank.accumulate(step, count, 1.0)?;
@@ -120,7 +116,7 @@ pub fn train(ranks: &mut dyn Collective, reduction: Reduction) -> Result<RankOut
     }
     let state = rank.trainer.state();
     let moments = state.m.len() + state.v.len();
-    Ok(RankOutcome { gradients, stats, weights: rank.weights, moments, total })
+    Ok(RankOutcome { gradients, stats, weights: rank.weights.to_vec(), moments, total })
 }
 
 /// Whether two steps were finite: one in which the gradient of rank 1 overflows, and one after it.

@@ -44,7 +44,8 @@ impl Served {
                 let layout = self.parts.frozen.clone();
                 let precision = self.parts.precision;
                 let params = quorum_model::StoredWeights::open(frozen.copy.dir(), &layout, false)?.load(&layout)?;
-                let weights = Arc::new(PolicyVersion { version: 0, params, digest: frozen.digest.clone() });
+                let weights =
+                    Arc::new(PolicyVersion { version: 0, params: params.into(), digest: frozen.digest.clone() });
                 Ok(Source::Nccl(crate::sampler::transfer::Transfer { device, weights, layout, precision }))
             }
         }

@@ -19,7 +19,7 @@ async fn relay(relay_seconds: f64) -> Relay {
 }
 
 fn weights(version: u64) -> Arc<PolicyVersion> {
-    Arc::new(PolicyVersion { version, params: vec![1.0], digest: "digest".into() })
+    Arc::new(PolicyVersion { version, params: vec![1.0].into(), digest: "digest".into() })
 }
 
 fn arriving(cache: &RelayCache, stream: Stream, total: usize) -> Tee {

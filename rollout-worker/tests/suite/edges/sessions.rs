@@ -149,7 +149,7 @@ async fn two_versions_are_held_and_one_in_use_is_not_fetched_again() {
     let mut store = WeightStore::new(1, RelayCache::default());
     let _in_use = store.get(&session, 0).await.unwrap();
     for version in [1, 2, 3, 2, 0, 1] {
-        assert_eq!(store.get(&session, version).await.unwrap().params, [version as f32]);
+        assert_eq!(store.get(&session, version).await.unwrap().params[..], [version as f32]);
     }
     assert_eq!(fake.inside().located.iter().map(|request| request.version).collect::<Vec<_>>(), [0, 1, 2, 3, 1]);
 }

@@ -14,7 +14,7 @@ use crate::support;
 
 use clap::Parser;
 use quorum_core::types::Finish;
-use quorum_engine::{Engine, Pack, PolicyDist};
+use quorum_engine::{CpuEngine, Engine, Pack, PolicyDist};
 use quorum_proto::v1;
 use quorum_rollout_worker::sampler::ServerKind::{self, Sglang, Vllm};
 use quorum_rollout_worker::worker::{Stop, run};
@@ -77,7 +77,7 @@ async fn answered_by(engine: &[&str], leases: u64) -> (Vec<v1::SubmitRequest>, R
 /// Asserts that the group's log-probs match those of the run's weights.
 fn is_of_the_policy(group: &v1::GroupMsg) {
     let model = checkpoint();
-    let engine = Engine::new(&model.config, model.layout.clone(), 1).unwrap();
+    let engine = CpuEngine::new(&model.config, model.layout.clone(), 1).unwrap();
     let bytes = image(IMAGE);
     let scene =
         quorum_data::Scene::new([&bytes[..]], &config(), quorum_core::TaskKind::Train, (11, group.step, group.prompt));
@@ -93,7 +93,7 @@ fn is_of_the_policy(group: &v1::GroupMsg) {
         let encoded = model.processor.encode_prompt(&text, &scene.augmented(c.view)).unwrap();
         let pack = Pack { prompt: &encoded, completions: vec![&c.tokens] };
         let version = c.spans.first().map_or(group.version, |span| span.version);
-        let scores = engine.score(&weights(version), &[pack], &policy).unwrap().remove(0);
+        let scores = engine.score(&weights(version).into(), &[pack], &policy).unwrap().remove(0);
         let apart =
             scores.logprobs[0].iter().zip(&c.logprobs).map(|(a, b)| (a - b).abs()).max_by(f32::total_cmp).unwrap();
         assert!(apart < 1e-5, "sample {} of version {}: {apart} nats", c.sample, group.version);

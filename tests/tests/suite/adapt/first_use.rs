@@ -38,7 +38,7 @@ fn plan_times_each_phase_and_names_the_voters_that_it_cannot_time() {
     );
     assert!(phases.iter().all(|phase| phase[1][0].as_f64().unwrap() > 0.0), "{time}");
     assert_eq!(time["uncounted"][0], "votes.csv");
-    assert_eq!(project.json(&format!("{plan} --json --device 8xH100-80GB"))["time"], Value::Null);
+    assert_eq!(project.json(&format!("{plan} --json --device auto:8xH100-80GB"))["time"], Value::Null);
 }
 
 #[test]

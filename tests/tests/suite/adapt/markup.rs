@@ -25,11 +25,7 @@ fn markup_is_learned_and_exported_and_a_control_tokens_spelling_stays_text() {
     // Under this name, the token that the model has learnt is a mark of the template.
     let renamed = project.read("trained/tokenizer.json").replace("<repo_name>", "<|vision_start|>");
     std::fs::write(project.at("trained/tokenizer.json"), renamed).unwrap();
-    for device in ["cpu", "candle-cpu"] {
-        let file = format!("{device}.jsonl");
-        let said =
-            project.output_of(&format!("answer --model trained --data rows.jsonl --device {device} --to {file}"));
-        assert_eq!(said.matches("often wants to write `<|vision_start|>`, which is forbidden").count(), 1, "{said}");
-        assert!(!project.read(&file).contains("<|vision_start|>"));
-    }
+    let said = project.output_of("answer --model trained --data rows.jsonl --to renamed.jsonl");
+    assert_eq!(said.matches("often wants to write `<|vision_start|>`, which is forbidden").count(), 1, "{said}");
+    assert!(!project.read("renamed.jsonl").contains("<|vision_start|>"));
 }

@@ -150,8 +150,7 @@ fn choose_with_inputs(run: AutoRun, hardware: &Hardware, inputs: Option<LoadedIn
 /// The backend of a new run, or all that was chosen for a resumed one.
 fn list_first_settings(run: AutoRun) -> Result<Vec<String>, String> {
     if run.given.contains("learner.backend") && !run.config.learner.uses_torch() {
-        let reason = "--device auto trains with the torch backend; remove learner.backend, or name the GPUs for the \
-                      native one, as in --device cuda:0 (docs/clusters/gpus.md)";
+        let reason = "--device auto trains with the torch backend; remove learner.backend, or give --device cpu";
         return Err(reason.to_owned());
     }
     let Some(stored) = run.stored else { return Ok(vec!["learner.backend=torch".to_owned()]) };

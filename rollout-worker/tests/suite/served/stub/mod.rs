@@ -13,7 +13,7 @@ use base64::Engine as _;
 use quorum_core::seed::SampleKey;
 use quorum_core::task::TaskKind;
 use quorum_core::types::{Finish, Sampling};
-use quorum_engine::{Engine, GenRequest, PolicyDist, Sample};
+use quorum_engine::{CpuEngine, Engine, GenRequest, PolicyDist, Sample};
 use quorum_model::positions::rope_positions;
 use quorum_model::{Checkpoint, EncodedPrompt};
 use quorum_rollout_worker::sampler::ServerKind;
@@ -90,14 +90,14 @@ pub struct StubState {
 pub struct Stub {
     pub kind: ServerKind,
     checkpoint: Arc<Checkpoint>,
-    engine: Engine,
+    engine: CpuEngine,
     inside: Arc<Mutex<StubState>>,
 }
 
 impl Stub {
     /// Creates a stub with the checkpoint's own weights.
     pub fn new(kind: ServerKind, checkpoint: Checkpoint) -> Self {
-        let engine = Engine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
+        let engine = CpuEngine::new(&checkpoint.config, checkpoint.layout.clone(), 1).unwrap();
         let inside = StubState {
             weights: checkpoint.load_weights().unwrap(),
             label: "default".into(),
@@ -196,7 +196,7 @@ impl Stub {
         };
         let samples = (0..n).map(key).collect();
         let request = GenRequest { prompt: &prompt, samples, sampling, policy: policy.clone() };
-        let samples = self.engine.generate(&inside.weights, &[request], &|| false).unwrap().remove(0);
+        let samples = self.engine.generate(&inside.weights.clone().into(), &[request], &|| false).unwrap().remove(0);
         // If requested, return the top two tokens along with the sampled one.
         let likeliest: Vec<f32> =
             if s["logprobs"] == 3 { self.likeliest(&inside.weights, &prompt, &policy) } else { Vec::new() };
@@ -234,11 +234,12 @@ impl Stub {
 
     /// Log-probs of the two likeliest first tokens.
     fn likeliest(&self, weights: &[f32], prompt: &EncodedPrompt, policy: &PolicyDist) -> Vec<f32> {
+        let weights = weights.to_vec().into();
         let first = |policy: &PolicyDist| {
             let sampling = Sampling { temperature: 0.0, top_p: 1.0, top_k: 0, max_new_tokens: 1 };
             let key = SampleKey { seed: 0, purpose: TaskKind::Train, step: 0, prompt: 0, sample: 0, view: 0 };
             let request = GenRequest { prompt, samples: vec![key], sampling, policy: policy.clone() };
-            let sample = self.engine.generate(weights, &[request], &|| false).unwrap().remove(0).remove(0);
+            let sample = self.engine.generate(&weights, &[request], &|| false).unwrap().remove(0).remove(0);
             (sample.tokens[0], sample.logprobs[0])
         };
         let (token, best) = first(policy);

@@ -1,16 +1,13 @@
 //! Intermediate states for parity checks and diagnosis. Not used by rollout or training.
 
+use crate::cpu::engine::CpuEngine;
 use crate::cpu::forward::Reach;
 use crate::cpu::tape::Keep;
 use crate::cpu::vision::Stage;
-#[cfg(feature = "candle")]
-use crate::engine::Backend;
-use crate::engine::Engine;
 use crate::error::EngineError;
-use crate::kernels::threads::with_threads;
-use crate::plan::VisionPlan;
 use crate::plan::batch::{TokenBatch, check_prompt};
 use crate::plan::vision_rows::VisionRows;
+use quorum_core::HostWeights;
 use quorum_model::{EncodedImage, EncodedPrompt};
 
 /// Stages of the vision tower.
@@ -26,17 +23,13 @@ pub struct VisionTrace {
     pub deepstack: Vec<Vec<f32>>,
 }
 
-impl Engine {
+impl CpuEngine {
     /// Logits \[tokens, vocab\] of a whole prompt: never use it on long inputs of a large vocabulary.
     ///
     /// # Errors
     /// A prompt that does not fit the model.
-    pub fn logits(&self, weights: &[f32], prompt: &EncodedPrompt) -> Result<Vec<f32>, EngineError> {
+    pub fn logits(&self, weights: &HostWeights, prompt: &EncodedPrompt) -> Result<Vec<f32>, EngineError> {
         let last = check_prompt(&self.plan, prompt, 0)?;
-        #[cfg(feature = "candle")]
-        if let Backend::Candle(backend) = &self.backend {
-            return backend.logits(self, weights, prompt, last);
-        }
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
         let rope = self.pool.rope(&self.plan, last);
         let mut batch = TokenBatch::default();
@@ -45,28 +38,6 @@ impl Engine {
         self.pool.with_workspace(|ws| {
             self.plan.forward(&w, &batch, ws, Reach::NONE, &mut |_, _| {})?;
             Ok(self.plan.logits(&w, &ws.x, batch.len(), &mut ws.head))
-        })
-    }
-
-    fn tower(&self) -> Result<&VisionPlan, EngineError> {
-        self.plan.vision.as_ref().ok_or_else(|| EngineError::Request("the model has no vision tower".into()))
-    }
-
-    /// The tokens \[units, out_hidden\] that the decoder gets of some images, by way of the cache if the tower has one.
-    ///
-    /// # Errors
-    /// A model without a vision tower, or an image that does not fit it.
-    pub fn image_features(&self, weights: &[f32], images: &[&EncodedImage]) -> Result<Vec<f32>, EngineError> {
-        let units = VisionRows::new(self.tower()?, images)?.units();
-        #[cfg(feature = "candle")]
-        if let Backend::Candle(backend) = &self.backend {
-            return backend.image_features(self, weights, images);
-        }
-        let panels = self.pool.panels(&self.plan, weights, self.threads)?;
-        let w = panels.weights(weights);
-        self.pool.with_workspace(|ws| {
-            with_threads(self.threads, || self.plan.see(&w, images, &mut ws.vision, Keep::Nothing, &mut ws.scratch))?;
-            Ok(ws.vision.main.out[..units * self.plan.hidden()].to_vec())
         })
     }
 
@@ -79,12 +50,8 @@ impl Engine {
     ///
     /// # Errors
     /// A model without a vision tower, or an image that does not fit it.
-    pub fn vision_trace(&self, weights: &[f32], images: &[&EncodedImage]) -> Result<VisionTrace, EngineError> {
+    pub fn vision_trace(&self, weights: &HostWeights, images: &[&EncodedImage]) -> Result<VisionTrace, EngineError> {
         let vision = self.tower()?;
-        #[cfg(feature = "candle")]
-        if let Backend::Candle(backend) = &self.backend {
-            return backend.vision_trace(self, weights, images);
-        }
         let panels = self.pool.panels(&self.plan, weights, self.threads)?;
         let rows = VisionRows::new(vision, images)?;
         let d = vision.config.hidden_size;
