@@ -40,6 +40,6 @@ pub trait Decoder<W> {
     fn count_reserved_tokens(&self, id: RolloutId) -> usize;
 
     /// Notes in the unfinished responses that this version of the policy samples them from now on.
-    /// They keep the keys and values that earlier versions made.
+    /// Their keys and values so far are not computed again with the new weights.
     fn begin_span(&mut self, version: u64);
 }

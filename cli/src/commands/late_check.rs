@@ -35,10 +35,10 @@ pub(super) fn check_queried_model(queried: &QueriedModel, options: &RunOptions) 
 
 /// If the check fails, the checkpoint stays unchecked, and the command then refuses it.
 pub(super) fn check_drift_if_due(run_dir: &Path, options: &RunOptions) -> anyhow::Result<()> {
-    let (history, _) = read_run(run_dir)?;
+    let (history, trained) = read_run(run_dir)?;
     let Some(step) = load_findings(run_dir, &history)?.find_unchecked_step() else { return Ok(()) };
     notify(&format!("the run has not checked step {step} for drift, so that comes first"));
-    match check_and_save(run_dir, &history, step, options) {
+    match check_and_save(run_dir, &history, trained, step, options) {
         Ok(check) => notify(&format!("drift check: {}", check.describe())),
         Err(error) if error.is::<ReportedFailure>() => {}
         Err(error) => notify(&format!("warning: cannot check for drift: {error}")),
@@ -46,7 +46,13 @@ pub(super) fn check_drift_if_due(run_dir: &Path, options: &RunOptions) -> anyhow
     Ok(())
 }
 
-fn check_and_save(run_dir: &Path, history: &History, step: u64, options: &RunOptions) -> anyhow::Result<DriftCheck> {
+fn check_and_save(
+    run_dir: &Path,
+    history: &History,
+    trained: RunConfig,
+    step: u64,
+    options: &RunOptions,
+) -> anyhow::Result<DriftCheck> {
     let options = place_check(run_dir, options)?;
     ensure!(options.can_ask_any_model(), "the servers of --engine-url hold a fixed model");
     let (_, recovery) = recover_run(history)?;
@@ -60,7 +66,6 @@ fn check_and_save(run_dir: &Path, history: &History, step: u64, options: &RunOpt
     std::fs::create_dir_all(&work)?;
 
     // The command's own flags must not change what is asked.
-    let (_, trained) = read_run(run_dir)?;
     let config = ask_as_in_training(trained);
     let data = training_data(&make_eval_config(&config, &work))?;
     let is_unchanged = may_have_the_same_rows(history, &data);

@@ -4,7 +4,7 @@
 use crate::cpu::generate::CpuDecoder;
 use crate::cpu::head::Policy;
 use crate::cpu::loader::Loader;
-use crate::cpu::pool::Pool;
+use crate::cpu::pool::{Pool, check_length};
 use crate::cpu::tape::Keep;
 use crate::cpu::trainer::CpuTrainer;
 use crate::engine::Engine;
@@ -58,14 +58,6 @@ impl CpuEngine {
     /// Which tensors learn.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.parts
-    }
-
-    pub(crate) fn check_length(&self, weights: &[f32]) -> Result<(), EngineError> {
-        let expected = self.layout().total();
-        if weights.len() != expected {
-            return Err(EngineError::BufferLength { what: "the parameter buffer", found: weights.len(), expected });
-        }
-        Ok(())
     }
 
     pub(crate) fn tower(&self) -> Result<&VisionPlan, EngineError> {
@@ -125,7 +117,7 @@ impl Engine for CpuEngine {
     type Trainer = CpuTrainer;
 
     fn load(&self, weights: &HostWeights) -> Result<HostWeights, EngineError> {
-        self.check_length(weights)?;
+        check_length(&self.plan, weights)?;
         Ok(weights.clone())
     }
 

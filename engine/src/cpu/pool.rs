@@ -105,10 +105,7 @@ impl Pool {
 
     /// Returns the panels of `params`, and packs them unless that version was among the last.
     pub fn panels(&self, plan: &Plan, params: &HostWeights, threads: usize) -> Result<Arc<PackedWeights>, EngineError> {
-        let expected = plan.sizes.trainable;
-        if params.len() != expected {
-            return Err(EngineError::BufferLength { what: "the parameter buffer", found: params.len(), expected });
-        }
+        check_length(plan, params)?;
         let mut cached = lock(&self.panels);
         let panels = match cached.iter().position(|(id, _)| *id == params.id()) {
             Some(i) => cached.remove(i).1,
@@ -139,6 +136,15 @@ impl Pool {
         });
         PackedWeights { panels, rounded, frozen: self.frozen.clone(), workspaces: self.workspaces.clone() }
     }
+}
+
+/// Fails unless `params` has the length of the trainable weights.
+pub fn check_length(plan: &Plan, params: &[f32]) -> Result<(), EngineError> {
+    let expected = plan.sizes.trainable;
+    if params.len() != expected {
+        return Err(EngineError::BufferLength { what: "the parameter buffer", found: params.len(), expected });
+    }
+    Ok(())
 }
 
 /// Packs matrices that lie one after another, each on whichever thread is free.

@@ -5,6 +5,7 @@ use crate::alloc::advise_huge_pages;
 use crate::cpu::engine::CpuEngine;
 use crate::cpu::head::Policy;
 use crate::cpu::optim::{SquareSum, StepFactors, adamw};
+use crate::cpu::pool::check_length;
 use crate::cpu::reduce::ShardSum;
 use crate::cpu::weights::Grads;
 use crate::error::EngineError;
@@ -168,7 +169,7 @@ impl Trainer<HostWeights> for CpuTrainer {
     }
 
     fn restore(&mut self, master: HostWeights, moments: Moments) -> Result<HostWeights, EngineError> {
-        self.engine.check_length(&master)?;
+        check_length(&self.engine.plan, &master)?;
         let expected = self.owned().len();
         for (what, moment) in [("the first-moment buffer", &moments.m), ("the second-moment buffer", &moments.v)] {
             if moment.len() != expected {
@@ -220,7 +221,7 @@ impl Trainer<HostWeights> for CpuTrainer {
     }
 
     fn update(&mut self, policy: &mut HostWeights, norm: f64, learning_rate: f32) -> Result<StepStats, EngineError> {
-        self.engine.check_length(policy)?;
+        check_length(&self.engine.plan, policy)?;
         if !(learning_rate >= 0.0 && learning_rate.is_finite()) {
             return Err(EngineError::Request(format!("learning rate {learning_rate} must be a number ≥ 0")));
         }

@@ -67,7 +67,7 @@ fn test_if_due(run: &RunOptions, options: &ExportOptions) -> anyhow::Result<()> 
             notify(&format!("warning: cannot compare the models on the test: {error:#}"));
         }
     }
-    if !findings.awaits_test(step) {
+    if findings.find_unchecked_step().is_some() && !findings.awaits_test(step) {
         check_drift_if_due(run_dir, run)?;
     }
     if prompt_effect::is_due(run_dir, &findings) && !findings.is_judged_by_reward {
