@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs a wheel into a new environment outside the checkout, and runs tests/python there without Rust on the PATH.
 # Usage: tests/wheel.sh [WHEEL]    Without one, it packs what `cargo test --workspace` has compiled.
-# With LONG=1, it also runs the example notebook and has other tools read the labels.
+# With LONG=1, it also runs the notebooks and has other tools read the labels.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 checkout=$PWD
@@ -25,6 +25,8 @@ if [ -n "${LONG:-}" ]; then
     selection=""
 fi
 
+QUORUM_WHEEL=$(realpath "$1")
+export QUORUM_WHEEL
 cd "$scratch"
 unset QUORUM_BIN
 PATH=$scratch/venv/bin:/usr/bin:/bin pytest -q --tb=short -p no:cacheprovider -m "$selection" "$checkout/tests/python"

@@ -1,9 +1,10 @@
 //! Generated arithmetic word problems for a pretrained text model: unlabelled training questions, labelled validation
-//! and test questions. The three splits share no pair of numbers, so memorising a pair does not help on another split.
+//! and test questions, and worked solutions of the first training questions. The three splits share no pair of
+//! numbers, so memorising a pair does not help on another split.
 
 use anyhow::Context;
 use quorum_core::seed::Stream;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 /// Arguments of `word-problems`.
 #[derive(clap::Args)]
 pub struct WordProblemsArgs {
-    /// Directory for train.jsonl, train.labels.jsonl, validation.jsonl and test.jsonl.
+    /// Directory for train.jsonl, train.labels.jsonl, worked.jsonl, validation.jsonl and test.jsonl.
     #[arg(long, default_value = "runs/word-problems/data")]
     out: PathBuf,
     #[arg(long, default_value_t = 1)]
@@ -27,6 +28,7 @@ pub struct WordProblemsArgs {
     test: usize,
 }
 
+const WORKED_ROWS: usize = 128;
 const TEMPLATES: [&str; 12] = [
     "What is {a} + {b}?",
     "What is {a} plus {b}?",
@@ -57,23 +59,19 @@ pub fn run(args: &WordProblemsArgs) -> anyhow::Result<()> {
     let (test, rest) = pairs.split_at(15);
     let (validation, train) = rest.split_at(6);
     let train = questions(&mut draw, train, args.train)?;
-    let lines = |labelled: bool, part: &[(String, usize)]| -> String {
-        let line = |(i, (q, a)): (usize, &(String, usize))| match labelled {
-            true => json!({"id": format!("{i}"), "problem": q, "answer": a.to_string()}).to_string() + "\n",
-            false => json!({"id": format!("{i}"), "problem": q}).to_string() + "\n",
-        };
-        part.iter().enumerate().map(line).collect()
-    };
-    let labels = train.iter().enumerate();
-    let labels: String =
-        labels.map(|(i, (_, a))| json!({"row": i, "answer": a.to_string()}).to_string() + "\n").collect();
+    let to_question = |i: usize, problem: &Problem| json!({"id": i.to_string(), "problem": problem.text});
+    let to_labelled =
+        |i: usize, problem: &Problem| json!({"id": i.to_string(), "problem": problem.text, "answer": problem.solve()});
+    let to_label = |i: usize, problem: &Problem| json!({"row": i, "answer": problem.solve()});
+    let to_worked = |_, problem: &Problem| json!({"problem": problem.text, "response": problem.explain()});
     let validation = questions(&mut draw, validation, args.validation)?;
     let test = questions(&mut draw, test, args.test)?;
     for (name, text) in [
-        ("train.jsonl", lines(false, &train)),
-        ("train.labels.jsonl", labels),
-        ("validation.jsonl", lines(true, &validation)),
-        ("test.jsonl", lines(true, &test)),
+        ("train.jsonl", write_lines(&train, to_question)),
+        ("train.labels.jsonl", write_lines(&train, to_label)),
+        ("worked.jsonl", write_lines(&train[..train.len().min(WORKED_ROWS)], to_worked)),
+        ("validation.jsonl", write_lines(&validation, to_labelled)),
+        ("test.jsonl", write_lines(&test, to_labelled)),
     ] {
         let path = args.out.join(name);
         fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
@@ -82,8 +80,29 @@ pub fn run(args: &WordProblemsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `count` different questions over `pairs`, with their sums.
-fn questions(draw: &mut Sampler, pairs: &[(usize, usize)], count: usize) -> anyhow::Result<Vec<(String, usize)>> {
+fn write_lines(problems: &[Problem], to_row: impl Fn(usize, &Problem) -> Value) -> String {
+    problems.iter().enumerate().map(|(i, problem)| to_row(i, problem).to_string() + "\n").collect()
+}
+
+/// A question about the sum of `a` and `b`.
+struct Problem {
+    text: String,
+    a: usize,
+    b: usize,
+}
+
+impl Problem {
+    fn solve(&self) -> String {
+        (self.a + self.b).to_string()
+    }
+
+    fn explain(&self) -> String {
+        format!("I add the two numbers: {} + {} = {2}. So the answer is \\boxed{{{2}}}.", self.a, self.b, self.solve())
+    }
+}
+
+/// `count` different questions over `pairs`.
+fn questions(draw: &mut Sampler, pairs: &[(usize, usize)], count: usize) -> anyhow::Result<Vec<Problem>> {
     let mut seen = BTreeSet::new();
     let mut out = Vec::with_capacity(count);
     let mut tries = 0;
@@ -99,7 +118,7 @@ fn questions(draw: &mut Sampler, pairs: &[(usize, usize)], count: usize) -> anyh
             .replace("{m}", NAMES[m])
             .replace("{o}", OBJECTS[draw.below(OBJECTS.len())]);
         if seen.insert(text.clone()) {
-            out.push((text, a + b));
+            out.push(Problem { text, a, b });
         }
         tries += 1;
         anyhow::ensure!(tries < 100 * count + 1000, "cannot make {count} different questions; ask for fewer");

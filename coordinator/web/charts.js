@@ -55,7 +55,7 @@ const CHARTS = [
   ['Held-out reward', 'rewards', 'The mean score that the reward functions give the responses to the test questions.'],
   ['Drift', 'drift', 'Share of the start model’s clear answers that the policy no longer gives. It needs no labels. From 20 %, unless the answers are few, the model has probably become worse. A low share does not show a gain.', ratio],
   ['Held-out accuracy by set', 'sets', 'Greedy accuracy on each test set.', ratio],
-  ['Loss', [['loss', 'total'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
+  ['Loss', [['loss', 'total'], ['held_out_loss', 'held out'], ['policy_loss', 'policy'], ['kl_loss', 'KL part']], 'The training loss. In policy optimisation it hovers around 0 and says little about progress, but jumps and steady drift are worth a look.'],
   ['KL to the initial model', [['kl', 'nats per token']], 'KL divergence from the initial model. It should grow slowly; if it rises steeply, lower the learning rate or raise objective.beta. With distillation, it is the divergence from the teacher and should fall.'],
   ['Entropy', [['vote_entropy_mean', 'of votes, nats'], ['entropy_sampled', 'of tokens, nats']], 'Entropy of the votes and of the next token. Both fall as the model sharpens; at 0 no training signal is left.'],
   ['Distinct answers', [['distinct_answers_mean', 'per group']], 'Distinct answers per group. At 1 every group is unanimous, and without a teacher all advantages are zero.'],

@@ -106,7 +106,7 @@ pub struct Record {
     /// Row in the data set as read, counted from 0 over all its files. Skipped rows count too.
     pub row: u64,
     pub id: Option<String>,
-    /// Holds one `<image>` for each image.
+    /// Holds one `<image>` for each image, apart from those of `later_turns`.
     pub question: String,
     /// Empty for a text question.
     pub images: Vec<ImageBytes>,
@@ -114,6 +114,8 @@ pub struct Record {
     pub answer: Option<String>,
     /// Worked solution, the target of supervised fine-tuning (SFT).
     pub response: Option<String>,
+    /// The chat's turns after that response, the user's and the assistant's alternately. Only SFT reads them.
+    pub later_turns: Vec<String>,
     /// The row's own system message.
     pub system: Option<String>,
     /// The texts of a multiple-choice row's options, in the order of their letters.
@@ -167,6 +169,14 @@ impl Record {
             }
         }
         question
+    }
+
+    /// Its first question, with only that question's images.
+    #[must_use]
+    pub fn to_first_question(&self) -> Self {
+        let mut first = Self { later_turns: Vec::new(), ..self.clone() };
+        first.images.truncate(self.question.matches(IMAGE_PLACEHOLDER).count());
+        first
     }
 
     /// Whether it is no more than its images.

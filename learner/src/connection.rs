@@ -308,6 +308,11 @@ impl Connection {
         }
     }
 
+    pub(crate) fn fetch_held_out(&self, step: u64) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), LearnerError> {
+        let session = &self.session;
+        self.wait(session.retry("NextBatch", self.timeout, || request_batch(session, step, true)))
+    }
+
     /// Returns the images with these content hashes, fetching those that are not cached.
     ///
     /// # Errors
@@ -348,10 +353,18 @@ fn stop_error() -> LearnerError {
 /// # Errors
 /// As any call; a stream that breaks off is transient.
 pub async fn poll_batch(session: &Session, step: u64) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), ClientError> {
+    request_batch(session, step, false).await
+}
+
+async fn request_batch(
+    session: &Session,
+    step: u64,
+    held_out: bool,
+) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), ClientError> {
     const CALL: &str = "NextBatch";
     let link = &session.link;
-    let request =
-        v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: LONG_POLL.as_secs_f64() };
+    let wait_seconds = LONG_POLL.as_secs_f64();
+    let request = v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds, held_out };
     let mut stream = link.call(CALL, LONG_POLL + GRACE, link.learner().next_batch(request)).await?;
 
     let mut head: Option<v1::BatchHead> = None;

@@ -8,7 +8,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::parallel::parallel;
 use quorum_core::task::TaskKind;
 use quorum_data::Scene;
-use quorum_model::{EncodedPrompt, Processor};
+use quorum_model::{EncodedPrompt, Processor, Turns};
 use quorum_proto::v1::PromptSpec;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -65,7 +65,10 @@ fn assign_packs<'a>(
     item: &'a Item,
     config: &RunConfig,
 ) -> impl Iterator<Item = (PackName, &'a Sequence)> {
-    let passes = assign_passes(&item.sequences, config);
+    // Each response of a chat has a prompt of its own.
+    let is_chat = item.prompt.response.is_some();
+    let passes =
+        if is_chat { (0..item.sequences.len() as u32).collect() } else { assign_passes(&item.sequences, config) };
     item.sequences.iter().zip(passes).map(move |(sequence, pass)| ((prompt_index, sequence.view, pass), sequence))
 }
 
@@ -147,7 +150,12 @@ fn encode_item(
             pack.sequences.push(sequence.clone());
             continue;
         }
-        let prompt = encoder.encode(sequence.view).map_err(invalid)?;
+        let (_, view, pass) = name;
+        let prompt = match item.prompt.response {
+            Some(_) => encoder.encode_before_response(view, pass as usize),
+            None => encoder.encode(view),
+        };
+        let prompt = prompt.map_err(invalid)?;
         // A teacher sees the prompt without augmentation.
         let reference = if config.objective.distils() { encoder.encode(0).map_err(invalid)? } else { prompt.clone() };
         packs.insert(name, TrainPack { slot: prompt_index, prompt, reference, sequences: vec![sequence.clone()] });
@@ -170,16 +178,32 @@ impl PromptEncoder<'_> {
         }
         let text = self.scene.text(&self.prompt.text, augmentation);
         let images = self.scene.augmented(augmentation);
-        let turns = quorum_model::Turns {
-            system: self.prompt.system.as_deref(),
-            text: &text,
-            prefill: self.prompt.prefill.as_deref(),
-        };
+        let turns = self.make_turns(&text);
         let earlier = self.cache.values().next().filter(|_| self.scene.keeps_images()).map(Arc::as_ref);
         let encoded = self.processor.encode_turns_after(earlier, turns, &images).map_err(|e| e.to_string())?;
         let encoded = Arc::new(encoded);
         self.cache.insert(augmentation, encoded.clone());
         Ok(encoded)
+    }
+
+    /// Encodes all that precedes one of a chat's responses.
+    fn encode_before_response(&self, augmentation: u32, response: usize) -> Result<Arc<EncodedPrompt>, String> {
+        let text = self.scene.text(&self.prompt.text, augmentation);
+        let turns = self.make_turns(&text).cut_after(response);
+        let images = self.scene.augmented(augmentation);
+        let shown = images.get(..turns.count_images()).unwrap_or(&images);
+        self.processor.encode_turns(turns, shown).map(Arc::new).map_err(|error| error.to_string())
+    }
+
+    fn make_turns<'t>(&'t self, text: &'t str) -> Turns<'t> {
+        let PromptSpec { system, prefill, response, later_turns, .. } = self.prompt;
+        Turns {
+            system: system.as_deref(),
+            text,
+            prefill: prefill.as_deref(),
+            response: response.as_deref(),
+            later: later_turns,
+        }
     }
 }
 

@@ -40,6 +40,7 @@ fn run_steps(learner: &mut Learner) -> Result<(), LearnerError> {
 
 /// Updates the weights from one batch, and returns the step's metrics.
 fn train(learner: &mut Learner, batch: &Batch) -> Result<StepRecord, LearnerError> {
+    let start_loss = if batch.step == 0 { learner.measure_held_out(batch, 0)? } else { None };
     let packs = learner.encode(batch)?;
     let reference = learner.reference_logprobs(&packs)?;
     let old = learner.old_logprobs(&packs)?;
@@ -55,5 +56,6 @@ fn train(learner: &mut Learner, batch: &Batch) -> Result<StepRecord, LearnerErro
         let stats = learner.optimizer_step(part, learning_rate)?;
         record.add(&losses, &stats);
     }
+    record.add_held_out(start_loss, learner.measure_held_out(batch, batch.step + 1)?);
     Ok(record)
 }

@@ -179,7 +179,7 @@ impl Learner<'_> {
         self.score(packs, Reader::Policy).map(Some)
     }
 
-    fn score(&mut self, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
+    pub(crate) fn score(&mut self, packs: &Packs, reader: Reader) -> Result<LogProbs, LearnerError> {
         let start = Instant::now();
         let (backend, cx) = self.backend_and_context();
         let scores = backend.score(cx, packs, reader)?;

@@ -16,6 +16,7 @@ pub mod error;
 mod exchange;
 pub mod group;
 pub mod grpo_loop;
+mod held_out;
 pub mod learner;
 pub mod losses;
 pub mod metrics;

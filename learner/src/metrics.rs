@@ -3,6 +3,7 @@
 use crate::batch::{Batch, Usage};
 use crate::collective::CollectiveError;
 use crate::error::{CheckpointError, LearnerError};
+use crate::held_out::HeldOutLoss;
 use crate::losses::BatchLosses;
 use crate::mismatch;
 use quorum_cluster::member::{PageOptions, start_metrics};
@@ -34,6 +35,7 @@ pub struct StepRecord {
     groups_dropped: u64,
     /// How many of the dropped groups fell below the agreement gate. `None` unless the run has been rolled back.
     gated: Option<u64>,
+    held_out: BTreeMap<&'static str, f64>,
 }
 
 impl StepRecord {
@@ -90,6 +92,15 @@ impl StepRecord {
         }
     }
 
+    /// Adds the held-out loss before the step and after it, where they were measured.
+    pub(crate) fn add_held_out(&mut self, before: Option<HeldOutLoss>, after: Option<HeldOutLoss>) {
+        for (name, loss) in [("held_out_loss_before", before), ("held_out_loss", after)] {
+            if let Some(HeldOutLoss { mean, rows }) = loss {
+                self.held_out.extend([(name, mean), ("held_out_rows", rows as f64)]);
+            }
+        }
+    }
+
     /// Counts a gradient batch that was left out because its numbers were not finite.
     pub fn skip_non_finite(&mut self) {
         self.non_finite += 1;
@@ -132,6 +143,7 @@ impl StepRecord {
             ("nonfinite", self.non_finite as f64),
         ];
         let mut metrics = HashMap::from(values.map(|(name, value)| (name.to_owned(), value)));
+        metrics.extend(self.held_out.iter().map(|(&name, &value)| (name.to_owned(), value)));
         if let Some(groups) = self.gated {
             metrics.insert("groups_gated".to_owned(), groups as f64);
         }

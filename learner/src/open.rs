@@ -150,7 +150,8 @@ fn configure_policy(config: &RunConfig, model: &Checkpoint) -> PolicyDist {
     let temperature = if config.objective.kind.samples() { config.rollout.temperature } else { 1.0 };
     PolicyDist {
         temperature,
-        forbidden: model.processor.forbidden_tokens(),
+        // The data's responses have whatever the chat template writes, and other trainers forbid nothing either.
+        forbidden: if config.learns_responses() { Vec::new() } else { model.processor.forbidden_tokens() },
         stop: model.processor.stop_tokens().to_vec(),
     }
 }

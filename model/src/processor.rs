@@ -16,6 +16,7 @@
 //! - The padding token's embedding receives a gradient if it appears in the text.
 
 mod bounds;
+mod chats;
 mod contrastive;
 mod image_tokens;
 mod length;
@@ -40,7 +41,6 @@ use crate::template::{ChatTemplate, template_source};
 use crate::tokens::TextTokenizer;
 use contrastive::Captions;
 use image::RgbImage;
-use quorum_core::text::{count, restore_mentions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -147,7 +147,7 @@ impl Processor {
         text: &str,
         images: &[RgbImage],
     ) -> Result<EncodedPrompt, ModelError> {
-        self.encode_turns(Turns { system, text, prefill: None }, images)
+        self.encode_turns(Turns { system, text, ..Turns::default() }, images)
     }
 
     /// As [`Self::encode_prompt_with_system`], for a prompt that may end inside the assistant's turn.
@@ -171,8 +171,7 @@ impl Processor {
         if self.is_contrastive() {
             return self.image_alone(images);
         }
-        let messages = self.conversation(turns, images.len())?;
-        self.encode_messages_after(earlier, &messages, images)
+        self.add_images(earlier, self.tokenize_prompt(turns, images.len())?, images)
     }
 
     /// The text that [`Self::encode_prompt_with_system`] tokenizes, with one image token for each of the `images`.
@@ -180,15 +179,19 @@ impl Processor {
     /// # Errors
     /// The number of marks differs from the number of images, or the template refuses the prompt.
     pub fn render_prompt(&self, system: Option<&str>, text: &str, images: usize) -> Result<String, ModelError> {
-        self.render_turns(Turns { system, text, prefill: None }, images)
+        self.render_turns(Turns { system, text, ..Turns::default() }, images)
     }
 
-    /// The same for [`Self::encode_turns`].
+    /// The same for [`Self::encode_turns`]. A chat with responses is rendered to its end.
     ///
     /// # Errors
     /// As for [`Self::render_prompt`].
     pub fn render_turns(&self, turns: Turns, images: usize) -> Result<String, ModelError> {
-        self.render(&self.conversation(turns, images)?)
+        self.check_images(turns, images)?;
+        match turns.response {
+            Some(_) => self.render_finished(&self.list_messages(turns).into()),
+            None => self.render(&self.list_prompt_messages(turns)),
+        }
     }
 
     /// The template `source` with the configured system prompt and thinking mode as its defaults, in place of the
@@ -215,31 +218,6 @@ impl Processor {
         if self.content_as_parts { json!([{"type": "text", "text": text}]) } else { json!(text) }
     }
 
-    /// One user turn, after the system turn if there is one, as templates take it.
-    fn conversation(&self, turns: Turns, images: usize) -> Result<Value, ModelError> {
-        let Turns { system, text, prefill } = turns;
-        let marks = text.matches(IMAGE_MARK).count();
-        if marks != images {
-            let problem = format!(
-                "it has {} but {}; write {IMAGE_MARK} once where each image goes",
-                count(marks as u64, &format!("{IMAGE_MARK} mark")),
-                count(images as u64, "image")
-            );
-            return Err(ModelError::Prompt(problem));
-        }
-        if images > 0 && self.images.is_none() && self.own_tokens.is_none() {
-            return Err(blind());
-        }
-        let content = if marks == 0 { self.plain(&restore_mentions(text)) } else { interleave(text) };
-        let mut messages = vec![];
-        messages.extend(
-            system.or(self.options.system.as_deref()).map(|s| json!({"role": "system", "content": self.plain(s)})),
-        );
-        messages.push(json!({"role": "user", "content": content}));
-        messages.extend(prefill.map(turns::make_prefill_message));
-        Ok(Value::from(messages))
-    }
-
     /// Any conversation in the form chat templates take: a JSON list of `{role, content}`; the generation prompt is
     /// added.
     ///
@@ -247,16 +225,16 @@ impl Processor {
     /// The template refuses it, the images do not match its image parts, an image cannot be encoded, or the prompt is
     /// too long.
     pub fn encode_messages(&self, messages: &Value, images: &[RgbImage]) -> Result<EncodedPrompt, ModelError> {
-        self.encode_messages_after(None, messages, images)
+        self.add_images(None, self.conversation_ids(messages)?, images)
     }
 
-    fn encode_messages_after(
+    /// `ids` has one image token for each image.
+    fn add_images(
         &self,
         earlier: Option<&EncodedPrompt>,
-        messages: &Value,
+        ids: Vec<u32>,
         images: &[RgbImage],
     ) -> Result<EncodedPrompt, ModelError> {
-        let ids = self.conversation_ids(messages)?;
         if let Some(tokens) = self.own_tokens {
             return self.unexpanded(ids, images, tokens);
         }
@@ -387,18 +365,4 @@ fn blind() -> ModelError {
 
 fn missing(file: &str, remedy: &str) -> ModelError {
     ModelError::MissingFile { place: "checkpoint".to_owned(), file: file.to_owned(), remedy: remedy.to_owned() }
-}
-
-/// Text and image parts in the order of the marks.
-fn interleave(text: &str) -> Value {
-    let mut parts = Vec::new();
-    for (i, piece) in text.split(IMAGE_MARK).enumerate() {
-        if i > 0 {
-            parts.push(json!({"type": "image"}));
-        }
-        if !piece.is_empty() {
-            parts.push(json!({"type": "text", "text": restore_mentions(piece)}));
-        }
-    }
-    Value::from(parts)
 }

@@ -148,7 +148,8 @@ impl TextTokenizer {
     }
 
     /// Ids of a conversation that `render` turns into text.
-    /// Special tokens spelled out in the messages stay ordinary text; those that `render` itself writes are special.
+    /// Special tokens spelled out in the messages stay ordinary text, apart from the assistant's markup. Those that
+    /// `render` itself writes are special.
     ///
     /// # Errors
     /// `render` fails, or the tokenizer cannot represent the text.
@@ -158,7 +159,9 @@ impl TextTokenizer {
         render: impl Fn(&Value) -> Result<String, ModelError>,
     ) -> Result<Vec<u32>, ModelError> {
         let spellings: Vec<String> = self.specials.iter().map(|(_, t)| t.content.clone()).collect();
-        let Some(shielded) = literal::shield(messages, &spellings)? else { return self.encode(&render(messages)?) };
+        let Some(shielded) = literal::shield(messages, &spellings, &self.list_control_spellings())? else {
+            return self.encode(&render(messages)?);
+        };
         self.checked(self.make_literal_encoder()?.encode(&render(&shielded)?)?)
     }
 

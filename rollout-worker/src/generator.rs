@@ -325,6 +325,7 @@ impl<E: Engine> Generator<E> {
                 system: prompt.system.as_deref(),
                 text: &text,
                 prefill: prompt.prefill.as_deref(),
+                ..Default::default()
             };
             let earlier = augmentations.values().next().filter(|_| scene.keeps_images()).map(|first| &first.prompt);
             let mut prompt = self.checkpoint.processor.encode_turns_after(earlier, turns, &images)?;

@@ -108,7 +108,7 @@ def run(objective, optim, rollout, groups, prompt):
     config, w = load(MODEL)
     supervised, distils = objective["kind"] == "sft", objective["kind"] == "distillation"
     read = paraphrased(prompt) if distils else prompt
-    model = Llama(config, 1.0 if supervised else rollout["temperature"], FORBIDDEN)
+    model = Llama(config, 1.0 if supervised else rollout["temperature"], [] if supervised else FORBIDDEN)
     start, adam, steps = {k: v.copy() for k, v in w.items()}, AdamW(optim, w), []
     teacher = {k: v.copy() for k, v in w.items()}
     for step in range(2):

@@ -234,6 +234,28 @@ def test_completions_serve_functions_for_strings_and_for_messages_alike(teach):
     assert read_rewards() == {"So 17": 50, "So then 18": 101}
 
 
+def test_a_setting_chooses_the_form_of_completions_and_the_run_names_it(teach):
+    teach("So 17", "So then 18")
+    Path("forms.py").write_text(
+        "def of_lists(prompts, completions, **_):\n"
+        "    pairs = zip(prompts, completions)\n"
+        "    return [sum('18' in m['content'] for m in p + c) if type(c) is list else 7 for p, c in pairs]\n"
+    )
+    said = train(f"{SMALL} --reward forms.py:of_lists")
+    assert "set rollout.completion_form=messages" in said
+    assert read_rewards() == {"So 17": 7, "So then 18": 7}
+
+    shutil.rmtree("run")
+    said = train(f"{SMALL} --reward forms.py:of_lists rollout.completion_form=messages")
+    assert "completion_form" not in said
+    assert read_rewards() == {"So 17": 0, "So then 18": 1}
+
+    shutil.rmtree("run")
+    write_rows(prompt=[{"role": "user", "content": "What is 3 plus 15?"}], answer="18")
+    train(f"{SMALL} --reward forms.py:of_lists rollout.completion_form=text")
+    assert read_rewards() == {"So 17": 7, "So then 18": 7}
+
+
 def test_trl_s_flags_are_read():
     flags = "--model_name_or_path model --dataset_name rows.jsonl --num_generations 4 --use_peft"
     config = tomllib.loads(quorum(f"config {flags} --lora_target_modules k_proj o_proj"))

@@ -80,7 +80,8 @@ pub async fn run(
 async fn batch(session: &Session, step: u64) -> anyhow::Result<Vec<u32>> {
     let link = &session.link;
     loop {
-        let request = v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: 15.0 };
+        let request =
+            v1::NextBatchRequest { caller: Some(session.caller("")), step, wait_seconds: 15.0, held_out: false };
         let mut stream = link.call("NextBatch", CALL, link.learner().next_batch(request)).await?;
         let mut prompt_indices = Vec::new();
         let mut state = BatchState::Unspecified;

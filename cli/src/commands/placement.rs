@@ -114,7 +114,7 @@ fn should_take_gpus(cli: &Cli) -> bool {
     let names_backend = config::list_given_keys(None, &request.set).contains("learner.backend");
     let cards = gpus::find_cards().unwrap_or_default();
     let usable = cards.iter().filter(|card| card.is_in_use() || card.find_fault().is_none()).count();
-    Scope::find(&request) == Scope::Everything && !names_backend && usable >= run.workers.max(1) as usize
+    Scope::find(&request).includes_machine() && !names_backend && usable >= run.workers.max(1) as usize
 }
 
 /// Only `plan` takes the description of another machine, such as `auto:8xH100-80GB`.

@@ -5,6 +5,7 @@ use crate::show::card::licence::read_licence;
 use crate::show::card::lineage::{LABEL_FREE, Lineage, LineageRun};
 use crate::show::card::text::display_name;
 use crate::show::card::{Facts, RowText, list_method_tags};
+use crate::show::report::read_held_out_loss;
 use quorum_core::config::GroundTruth;
 use quorum_core::config::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
@@ -83,6 +84,7 @@ pub(super) fn collect_facts(
         before: metrics(0),
         after: metrics(row.steps),
         gain,
+        held_out_loss: read_held_out_loss(history).filter(|_| row.steps == history.committed()),
         trained_test_rows: findings.test_rows.trained_on,
         outcome,
         compared: findings.list_comparisons(row.steps),

@@ -14,8 +14,13 @@ use std::path::Path;
 const IMAGE_SIZE: [&str; 4] = ["data.tiles", "data.max_tiles", "data.min_pixels", "data.max_pixels"];
 const REWARDS: [&str; 3] = ["rollout.reward", "rollout.reward_functions", "rollout.reward_command"];
 /// These go with the rewards, or with the test, unless the user gives them.
-const REWARD_DETAILS: [&str; 4] =
-    ["rollout.reward_kwargs", "rollout.reward_seconds", "rollout.ground_truth", "eval.rewards"];
+const REWARD_DETAILS: [&str; 5] = [
+    "rollout.completion_form",
+    "rollout.reward_kwargs",
+    "rollout.reward_seconds",
+    "rollout.ground_truth",
+    "eval.rewards",
+];
 const TEST: [&str; 2] = ["data.test", "eval.questions"];
 /// A model may come from anyone, so it cannot bring a command.
 const READING: [&str; 1] = ["vote.extract_command"];

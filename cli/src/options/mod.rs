@@ -83,8 +83,9 @@ pub struct RunOptions {
     /// Training method. Without it, a short trial chooses the prompt, the images and the vote.
     /// mm_upt is the paper's method and mm_upt_lora its small form; mm_upt_choices is for multiple choice,
     /// mm_upt_views for reading, adapt for short answers that recur, ensemble_replay or ensemble with --voter,
-    /// ensemble_fields with --voter and --schema. For comparisons: grpo, sft, lmsi, ttrl, scrl, evol_rl, co_rewarding,
-    /// scpo, srlm, stic, genixer, distillation. Overrides --config.
+    /// ensemble_fields with --voter and --schema, sft to learn your own responses. For comparisons: grpo,
+    /// rejection_sampling, lmsi, ttrl, scrl, evol_rl, co_rewarding, scpo, srlm, stic, genixer, distillation. Overrides
+    /// --config.
     #[arg(long, value_name = "NAME")]
     pub recipe: Option<String>,
     /// Reward responses with a Python function, written as for EasyR1, verl or TRL. Repeatable, each with a weight as

@@ -219,7 +219,7 @@ fn write_provenance(out: &mut String, config: &RunConfig, facts: &Facts) {
         ("weights_sha256 of what was trained, before it was saved", &facts.weights_sha256),
         ("saved as", &facts.dtype),
         ("the same before training", &facts.start_sha256),
-        ("base model, BLAKE3 of its files", &facts.model_files),
+        ("start model, BLAKE3 of its files", &facts.model_files),
         ("configuration digest", &facts.config_digest),
         ("steps", &steps),
         ("run", &facts.run_id),

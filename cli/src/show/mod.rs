@@ -11,7 +11,7 @@ mod measures;
 mod metric_lines;
 mod print;
 mod progress;
-mod report;
+pub(crate) mod report;
 pub(crate) mod runs;
 pub(crate) mod stages;
 mod table;

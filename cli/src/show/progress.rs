@@ -67,7 +67,7 @@ impl Start<'_> {
         };
         let training = describe(self.train, "training row", self.train_skipped);
         let held_out = match self.questions {
-            0 => "no held-out rows".to_owned(),
+            0 => "no test of accuracy".to_owned(),
             rows => describe(rows, "held-out row", self.questions_skipped),
         };
         format!("{training} · {held_out}")

@@ -32,6 +32,14 @@ pub struct EvalReport {
     pub trained_on: u64,
 }
 
+/// The loss of SFT on held-out responses, in nats per token.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct LossReport {
+    pub before: f64,
+    pub after: f64,
+    pub rows: u64,
+}
+
 /// The content of report.json.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Report {
@@ -39,6 +47,8 @@ pub struct Report {
     #[serde(default)]
     pub outcome: Outcome,
     pub eval: EvalReport,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_out_loss: Option<LossReport>,
     /// How stable training was, in one line: the level and the first reason; the page shows all.
     #[serde(default)]
     pub verdict: String,
@@ -151,6 +161,7 @@ pub fn report(
         drift,
         halted: history.halted().unwrap_or_default().to_owned(),
         eval: EvalReport { before, after, gain, trained_on: findings.test_rows.trained_on },
+        held_out_loss: read_held_out_loss(history),
         steps,
         extended_from: config.run.extended_from,
         seconds: history.seconds,
@@ -169,6 +180,15 @@ pub fn report(
         known_labels: history.known_summary(),
         choices: decisions::read(history),
         changes: None,
+    })
+}
+
+pub(crate) fn read_held_out_loss(history: &History) -> Option<LossReport> {
+    let last = parse_step_metrics(history).last()?;
+    Some(LossReport {
+        before: read_step_metric(history, "held_out_loss_before").next()?,
+        after: last["held_out_loss"].as_f64()?,
+        rows: last["held_out_rows"].as_f64()? as u64,
     })
 }
 

@@ -4,7 +4,7 @@ use super::card::fields::rows_by_field;
 use super::changes::format_changes;
 use super::line::wrap_words;
 use super::measures::MEASURES;
-use super::report::{EvalReport, Report};
+use super::report::{EvalReport, LossReport, Report};
 use quorum_core::drift::Drift;
 use quorum_core::text::{count, duration};
 use quorum_votes::evaluate::{BestStep, FieldAccuracy};
@@ -23,6 +23,7 @@ pub fn table(report: &Report) -> String {
     let mut out = String::new();
     write_drift_warning(&mut out, report);
     out += &(outcome_lines.join("\n") + "\n\n");
+    write_loss(&mut out, report.held_out_loss);
     write_rewards(&mut out, &report.eval);
     write_accuracy(&mut out, &report.eval);
     if let Some(changes) = report.changes.as_ref().filter(|changes| changes.counts.changed > 0) {
@@ -44,6 +45,16 @@ fn find_standing_drift(report: &Report) -> Option<&Drift> {
 fn write_drift_warning(out: &mut String, report: &Report) {
     let Some(drift) = find_standing_drift(report) else { return };
     write_paragraph(out, &format!("drifted: {}", drift.line));
+    let _ = writeln!(out);
+}
+
+fn write_loss(out: &mut String, loss: Option<LossReport>) {
+    let Some(LossReport { before, after, rows }) = loss else { return };
+    let _ = writeln!(out, "held-out loss per token, n = {rows}");
+    let _ = writeln!(out, "before {before:.3}  after {after:.3}");
+    if after >= before {
+        let _ = writeln!(out, "warning: the loss has not fallen; lower optim.learning_rate or run.epochs");
+    }
     let _ = writeln!(out);
 }
 
@@ -219,6 +230,7 @@ mod tests {
         let report = Report {
             choices: Vec::new(),
             changes: None,
+            held_out_loss: None,
             warnings: Vec::new(),
             best: None,
             drift: None,

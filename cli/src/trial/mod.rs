@@ -61,7 +61,7 @@ impl OpenRun {
         let mut options = options.clone();
         let mut place = find_named_place(&options, config);
         let mut device_settings = Vec::new();
-        if options.auto.is_some() && scope == Scope::Everything {
+        if options.auto.is_some() && scope.includes_machine() {
             if gpus::find_cards().is_ok_and(|cards| cards.is_empty()) {
                 options.auto = None;
             } else {
@@ -78,7 +78,7 @@ impl OpenRun {
         }
 
         let mut situation = Situation::examine(request, config, scope, place);
-        if situation.scope != Scope::Everything || !config.data.schema.is_empty() {
+        if !situation.needs_trial() || (scope == Scope::Sft && options.workers == 0) {
             return Ok(Self { situation, options, inputs: None });
         }
         let mut decisions = choose(&situation, &TrialFindings::default());

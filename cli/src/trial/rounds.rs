@@ -7,8 +7,8 @@ use quorum_core::config::{self, RunConfig};
 use quorum_core::text::count;
 use quorum_data::Record;
 use quorum_preflight::plan::choose::{
-    BRIEF_INSTRUCTIONS, ImageSize, LETTER_INSTRUCTION, REASONING, Situation, TrialFindings, VIEW_SETTINGS, choose,
-    keeps_boxes,
+    BRIEF_INSTRUCTIONS, ImageSize, LETTER_INSTRUCTION, REASONING, Scope, Situation, TrialFindings, VIEW_SETTINGS,
+    choose, keeps_boxes,
 };
 use quorum_preflight::prepare::decisions::{Topic, list_settings};
 use quorum_preflight::prepare::lengths::{Followed, Ruler};
@@ -23,7 +23,6 @@ const MOST_ROWS: usize = 64;
 const SMALL_MODEL: u64 = 1_000_000_000;
 const SMALL_MODEL_TOKENS: u32 = 384;
 const BRIEF_TOKENS: u32 = 32;
-const SIZE_KEYS: [&str; 4] = ["data.tiles", "data.max_tiles", "data.min_pixels", "data.max_pixels"];
 
 pub(super) struct Trial<'a> {
     situation: &'a Situation,
@@ -40,7 +39,8 @@ impl<'a> Trial<'a> {
         let train = inputs.train();
         let wanted = (train.len() / ROWS_PER_TRIAL_ROW).clamp(FEWEST_ROWS, MOST_ROWS);
         let order = quorum_data::order(inputs.config.run.seed, 0, train.len());
-        let records = Vec::from_iter(order.into_iter().take(wanted).filter_map(|at| train.get(at)).cloned());
+        let records = order.into_iter().take(wanted).filter_map(|at| train.get(at));
+        let records = Vec::from_iter(records.map(Record::to_first_question));
         let to_row = |record: &Record| TrialRow {
             choices: inputs.choices(record),
             label: record.answer.clone().filter(|_| situation.trains_on_labels()),
@@ -52,6 +52,9 @@ impl<'a> Trial<'a> {
     /// With `can_resize`, the samplers can take images of another size in each round.
     pub fn run(mut self, can_resize: bool) -> anyhow::Result<TrialFindings> {
         let sizes = if can_resize { self.list_sizes()? } else { Vec::new() };
+        if sizes.is_empty() && self.situation.scope == Scope::Sft {
+            return Ok(self.findings);
+        }
         let smallest = sizes.first().map(|size| size.to_settings()).unwrap_or_default();
         self.try_prompts(config::apply_settings(&self.inputs.config, &smallest)?)?;
         let sampled = self.try_sizes(&sizes)?;
@@ -63,7 +66,8 @@ impl<'a> Trial<'a> {
 
     /// The run's settings, with what has been decided on these topics.
     fn settle(&self, topics: &[Topic]) -> anyhow::Result<RunConfig> {
-        let mut decisions = choose(self.situation, &self.findings);
+        // SFT keeps none of these decisions but the images, and needs the others to read the start model's answers.
+        let mut decisions = choose(&Situation { scope: Scope::Everything, ..self.situation.clone() }, &self.findings);
         decisions.retain(|decision| topics.contains(&decision.topic));
         let mut config = config::apply_settings(&self.inputs.config, &list_settings(&decisions))?;
         self.limit_rambling(&mut config);
@@ -126,7 +130,7 @@ impl<'a> Trial<'a> {
 
     /// The sizes that give the trial's rows fewer tokens than the next, and the checkpoint's own. None if that is all.
     fn list_sizes(&self) -> anyhow::Result<Vec<ImageSize>> {
-        let is_given = SIZE_KEYS.iter().any(|key| self.situation.is_given(key));
+        let is_given = self.situation.has_own_image_size();
         let Some(processor) = self.inputs.processor().filter(|_| !is_given) else { return Ok(Vec::new()) };
         let Some(images) = processor.image_processor() else { return Ok(Vec::new()) };
         let mut sizes = Vec::new();

@@ -3,7 +3,7 @@
 
 use super::poll::Wait;
 use super::{Shared, entry};
-use crate::run::{Batch, Head, status_of};
+use crate::run::{Head, status_of};
 use crate::weights::{Published, Untaken, Upload};
 use quorum_core::task::TaskKind;
 use quorum_proto::v1::batch_part::Part;
@@ -25,13 +25,23 @@ const NO_CHUNK: &str = "a message of the upload has no chunk";
 pub(super) struct LearnerService(pub(super) Shared);
 
 impl LearnerService {
-    /// Splits a batch into the messages of its stream: first its head, and then one message for each group.
-    fn split_into_parts(&self, step: u64, batch: Batch) -> Result<Vec<v1::BatchPart>, Status> {
-        let items = self.list_items(step, batch.groups).map_err(|error| Status::internal(error.to_string()))?;
-        let head = encode_head(batch.head, step, items.len() as u32);
-        let mut parts = vec![v1::BatchPart { part: Some(Part::Head(head)) }];
-        parts.extend(items.into_iter().map(|item| v1::BatchPart { part: Some(Part::Item(item)) }));
-        Ok(parts)
+    async fn list_held_out_parts(&self, step: u64) -> Result<Vec<v1::BatchPart>, Status> {
+        let inputs = self.0.inputs.clone();
+        let items = quorum_cluster::network::blocking(move || inputs.list_held_out_items(step)).await;
+        let items = items.map_err(to_internal)?.map_err(to_internal)?;
+        Ok(split_into_parts(v1::BatchHead { state: BatchState::Ready.into(), step, ..Default::default() }, items))
+    }
+
+    async fn wait_for_parts(&self, request: v1::NextBatchRequest) -> Result<Vec<v1::BatchPart>, Status> {
+        let run = &self.0.run;
+        let caller = entry::caller(request.caller);
+        let mut wait = Wait::new(run, request.wait_seconds);
+        let mut batch = run.next_batch(caller.clone(), request.step).await?;
+        while batch.head == Head::Pending && wait.again().await? {
+            batch = run.next_batch(caller.clone(), request.step).await?;
+        }
+        let items = self.list_items(request.step, batch.groups).map_err(to_internal)?;
+        Ok(split_into_parts(encode_head(batch.head, request.step), items))
     }
 
     /// Pairs each of a step's groups with its prompt, and adds the general questions of `[replay]` if the run has any.
@@ -163,8 +173,19 @@ async fn receive_message(stream: &mut Streaming<v1::PublishChunk>) -> Result<Opt
     }
 }
 
-fn encode_head(head: Head, step: u64, items: u32) -> v1::BatchHead {
-    let common = v1::BatchHead { step, items, ..Default::default() };
+fn to_internal(error: impl ToString) -> Status {
+    Status::internal(error.to_string())
+}
+
+/// The messages of a batch's stream: first its head, and then one message for each group.
+fn split_into_parts(head: v1::BatchHead, items: Vec<v1::BatchItem>) -> Vec<v1::BatchPart> {
+    let head = Part::Head(v1::BatchHead { items: items.len() as u32, ..head });
+    let parts = [head].into_iter().chain(items.into_iter().map(Part::Item));
+    parts.map(|part| v1::BatchPart { part: Some(part) }).collect()
+}
+
+fn encode_head(head: Head, step: u64) -> v1::BatchHead {
+    let common = v1::BatchHead { step, ..Default::default() };
     match head {
         Head::Pending => v1::BatchHead { state: BatchState::Pending.into(), ..common },
         Head::Save => v1::BatchHead { state: BatchState::Pending.into(), checkpoint: true, ..common },
@@ -222,15 +243,11 @@ impl Learner for LearnerService {
         &self,
         request: Request<v1::NextBatchRequest>,
     ) -> Result<Response<Self::NextBatchStream>, Status> {
-        let run = &self.0.run;
         let request = request.into_inner();
-        let caller = entry::caller(request.caller);
-        let mut wait = Wait::new(run, request.wait_seconds);
-        let mut batch = run.next_batch(caller.clone(), request.step).await?;
-        while batch.head == Head::Pending && wait.again().await? {
-            batch = run.next_batch(caller.clone(), request.step).await?;
-        }
-        let parts = self.split_into_parts(request.step, batch)?;
+        let parts = match request.held_out {
+            true => self.list_held_out_parts(request.step).await?,
+            false => self.wait_for_parts(request).await?,
+        };
         Ok(Response::new(Box::pin(tokio_stream::iter(parts.into_iter().map(Ok)))))
     }
 

@@ -79,6 +79,8 @@ pub struct RunInputs {
     pub has_derived_pixels: bool,
     train: Dataset,
     test: Option<Dataset>,
+    /// The rows on which SFT measures its loss.
+    held_out: Option<Dataset>,
     /// The rows of a run that is only looked at. `train` is then empty.
     pub accepted: AcceptedInputs,
     schema: Option<Schema>,
@@ -150,6 +152,7 @@ impl RunInputs {
             config_toml,
             train,
             test,
+            held_out: None,
             model,
             model_files,
             blobs,
@@ -171,6 +174,16 @@ impl RunInputs {
             trained_test_rows: OnceLock::new(),
             replay: Replay::default(),
         }
+    }
+
+    pub fn set_held_out(&mut self, rows: Dataset) {
+        let images = rows.records().iter().flat_map(|record| &record.images);
+        self.blobs.extend(images.map(|image| (image.hash(), image.clone())));
+        self.held_out = Some(rows);
+    }
+
+    pub fn held_out(&self) -> Option<&Dataset> {
+        self.held_out.as_ref()
     }
 
     /// Whether the data or the model has a file with this hash.
@@ -414,21 +427,26 @@ impl RunInputs {
     /// # Errors
     /// There is no such task.
     pub fn prompt(&self, task: Task) -> Result<v1::PromptSpec, NoSuchTask> {
-        let record = self.record(task)?;
+        Ok(self.make_prompt(task.purpose, self.record(task)?))
+    }
+
+    pub(super) fn make_prompt(&self, kind: TaskKind, record: &Record) -> v1::PromptSpec {
         let text = quorum_data::prompt(&record.question, &self.config.data.suffix);
-        let images = if task.purpose == TaskKind::Blind {
+        let images = if kind == TaskKind::Blind {
             record.images.iter().map(|image| self.register_grey(image)).collect()
         } else {
             record.images.iter().map(|image| self.name_blob(image)).collect()
         };
-        Ok(v1::PromptSpec {
+        v1::PromptSpec {
             row: record.row,
             text,
             system: record.system.clone(),
             images,
             prefill: record.prefill.clone(),
-            rotated_texts: self.render_rotations(task.purpose, record),
-        })
+            rotated_texts: self.render_rotations(kind, record),
+            response: record.response.clone().filter(|_| kind.trains() && self.config.learns_responses()),
+            later_turns: record.later_turns.clone(),
+        }
     }
 
     /// The configuration as shown to viewers of the run.

@@ -67,7 +67,7 @@ pub mod scores;
 mod scoring;
 pub mod speller;
 mod stages;
-mod supervised;
+pub mod supervised;
 mod table;
 pub mod teacher;
 pub mod teacher_answer;

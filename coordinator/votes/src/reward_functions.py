@@ -94,6 +94,8 @@ class Group:
 
     request: Json
     steps: int
+    # As rollout.completion_form.
+    form: str
 
     @property
     def texts(self) -> list[str]:
@@ -108,6 +110,27 @@ class Group:
                 row[name] = copy.deepcopy(truth)
         row["ground_truth"] = copy.deepcopy(truth)
         return row
+
+    def choose_form(self) -> str:
+        """It stays "auto" if the row has no column `prompt`."""
+        prompt = self.request["columns"].get("prompt")
+        if self.form != "auto" or prompt is None:
+            return self.form
+        return "messages" if isinstance(prompt, list) else "text"
+
+    def shape(self, text: str, messages: list[Json]) -> str | list[Json]:
+        form = self.choose_form()
+        if form == "auto":
+            return make_text(text, messages)
+        return messages if form == "messages" else text
+
+    def make_prompt(self) -> Any:
+        prompt = copy.deepcopy(self.request["columns"].get("prompt"))
+        if prompt is not None and isinstance(prompt, list) == (self.choose_form() == "messages"):
+            return prompt
+        question = self.request["question"].replace("<image>", "")
+        system = [{"role": "system", "content": self.request["system"]}] if self.request["system"] else []
+        return self.shape(question, [*system, {"role": "user", "content": question}])
 
     def describe_for_verl(self) -> Json:
         row = self.copy_row()
@@ -219,20 +242,11 @@ class Function:
     def make_trl_arguments(self, group: Group) -> Json:
         request = group.request
         rows = [group.copy_row() for _ in group.texts]
-        prompt = request["columns"].get("prompt")
-        completions: list[Any] = group.texts
-        if prompt is None:
-            question = request["question"].replace("<image>", "")
-            system = [{"role": "system", "content": request["system"]}] if request["system"] else []
-            prompt = make_text(question, [*system, {"role": "user", "content": question}])
-            completions = [make_text(text, [{"role": "assistant", "content": text}]) for text in completions]
-        elif isinstance(prompt, list):
-            completions = [[{"role": "assistant", "content": text}] for text in completions]
         return {
             **{name: [row[name] for row in rows] for name in rows[0]},
             **{name: [None] * len(rows) for name in self.parameters if name in TRUTH_NAMES and name not in rows[0]},
-            "prompts": [copy.deepcopy(prompt) for _ in rows],
-            "completions": completions,
+            "prompts": [group.make_prompt() for _ in rows],
+            "completions": [group.shape(text, [{"role": "assistant", "content": text}]) for text in group.texts],
             "completion_ids": request["token_ids"],
             "trainer_state": SimpleNamespace(global_step=request["step"] - 1, max_steps=group.steps),
             "log_metric": lambda name, value: self.logged.setdefault(name, []).append(float(value)),
@@ -256,7 +270,9 @@ class Function:
             result = self.function(*positional, **arguments)
             return get_loop().run_until_complete(result) if inspect.isawaitable(result) else result
         except (Exception, SystemExit) as error:
-            raise RewardError(f"{self.title} raised {describe_exception(error)}") from error
+            may_be_form = self.style == "trl" and isinstance(error, (TypeError, AttributeError))
+            advice = f" ({describe_form(named['completions'][0])})" if may_be_form else ""
+            raise RewardError(f"{self.title} raised {describe_exception(error)}{advice}") from error
 
     def score(self, group: Group) -> tuple[list[float | None], dict[str, list[float]]]:
         """Each response's reward, and the values of each named part."""
@@ -348,6 +364,12 @@ def describe_exception(error: BaseException) -> str:
     return f"{type(error).__name__}{place}: {message:.300}"
 
 
+def describe_form(completion: Any) -> str:
+    if isinstance(completion, list):
+        return "it gets each completion as a list of messages; for strings, set rollout.completion_form=text"
+    return "it gets each completion as a string; for lists of messages, set rollout.completion_form=messages"
+
+
 def find_total_key(result: Json) -> str | None:
     return next((key for key in TOTAL_KEYS if key in result), None)
 
@@ -400,16 +422,19 @@ def load_functions(settings: Json) -> list[Function]:
     return functions
 
 
-def check(settings: Json) -> bool:
-    """Checks the functions against a row's columns without calling them. Returns whether any takes a ground truth."""
+def check(settings: Json) -> Json:
+    """Checks the functions against a row's columns without calling them, and says what they take."""
     columns = settings["check"]
     response = {"text": "", "tokens": 0}
     request = {"columns": columns, "ground_truth": "", "question": "", "system": None, "step": 1}
-    group = Group({**request, "token_ids": [[]], "responses": [response]}, settings["steps"])
+    group = Group({**request, "token_ids": [[]], "responses": [response]}, settings["steps"], settings["form"])
     functions = load_functions(settings)
     for function in functions:
         function.bind(*function.list_calls(group)[0])
-    return any(function.needs_truth(columns) for function in functions)
+    return {
+        "truth": any(function.needs_truth(columns) for function in functions),
+        "completions": any(function.style == "trl" for function in functions),
+    }
 
 
 def main() -> None:
@@ -443,7 +468,8 @@ def main() -> None:
     for line in requests:
         try:
             functions = functions or load_functions(settings)
-            reply = score_group(functions, Group(json.loads(line), settings["steps"]), adds_vote=settings["adds_vote"])
+            group = Group(json.loads(line), settings["steps"], settings["form"])
+            reply = score_group(functions, group, adds_vote=settings["adds_vote"])
         except RewardError as error:
             traceback.print_exc()
             reply = {"function_error": str(error)}

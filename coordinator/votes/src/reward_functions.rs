@@ -14,10 +14,11 @@ use crate::inputs::RunInputs;
 use crate::program::start_guard;
 use crate::program_client::{ProgramClient, Wording};
 use crate::reward_code::RewardCode;
+use quorum_cluster::logging::notify;
 use quorum_cluster::process::{ask, python};
 use quorum_core::Group;
 use quorum_core::answer::Label;
-use quorum_core::config::{GroundTruth, RunConfig};
+use quorum_core::config::{CompletionForm, GroundTruth, RunConfig};
 use quorum_core::reward::RewardFunction;
 use quorum_data::dataset::SourceRow;
 use quorum_data::{Dataset, Record};
@@ -26,6 +27,7 @@ use std::collections::HashMap;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Once;
 use std::time::Duration;
 
 const PROGRAM: &str = include_str!("reward_functions.py");
@@ -34,6 +36,10 @@ const KEEPER: &str = include_str!("reward_code.py");
 /// Where the functions' output and tracebacks go, in RUN_DIR/logs.
 const LOG: &str = "reward.log";
 const WITHOUT_VALIDATION: &str = "or measure accuracy alone, with eval.rewards = false";
+const OPEN_FORM: &str = "note: the data has no column `prompt`, so reward functions get each completion as a string, of \
+                         which [0][\"content\"] works too; for lists of messages, set rollout.completion_form=messages";
+/// A run with a trial checks its functions twice.
+static NOTE_OF_FORM: Once = Once::new();
 /// The columns in which functions look for the ground truth, beside `data.answer_column`.
 const LABEL_COLUMNS: &str = "answer answers solution solutions ground_truth label labels target gt gt_answer \
                              gt_answers gold_answer correct_answer final_answer multiple_choice_answer answer_key \
@@ -51,7 +57,13 @@ fn make_command(settings: &Value) -> Command {
 fn make_settings(config: &RunConfig) -> Value {
     let kwargs = serde_json::from_str(&config.rollout.reward_kwargs).unwrap_or_else(|_| json!({}));
     let adds_vote = RewardFunction::find_majority_weight(config).is_some();
-    json!({"functions": RewardFunction::list(config), "kwargs": kwargs, "steps": config.run.steps, "adds_vote": adds_vote})
+    json!({
+        "functions": RewardFunction::list(config),
+        "kwargs": kwargs,
+        "steps": config.run.steps,
+        "adds_vote": adds_vote,
+        "form": config.rollout.completion_form,
+    })
 }
 
 fn describe_keeper(code: &RewardCode) -> Value {
@@ -102,13 +114,18 @@ fn check_rows(rows: &ScoredRows) -> Result<(), String> {
     let guard = start_guard(None).map_err(|error| format!("cannot start the reward function: {error}"))?;
     let mut command = make_command(&settings);
     command.process_group(guard.id().cast_signed());
-    let needs_truth = ask(&mut command, timeout).map_err(|why| match why {
+    let reply = ask(&mut command, timeout).map_err(|why| match why {
         _ if why.contains("(os error 2)") => "--reward needs Python, and python3 is not on PATH".to_owned(),
         _ if why.contains("did not finish") => format!("importing the reward function: {why} (rollout.reward_seconds)"),
         _ if rows.is_test => format!("on data.test, the reward function {why}; {WITHOUT_VALIDATION}"),
         _ => format!("the reward function {why}"),
     })?;
-    if needs_truth.trim() != "true" || rows.truth != GroundTruth::Label {
+    let takes: Value = serde_json::from_str(&reply).unwrap_or_default();
+    let is_form_open = config.rollout.completion_form == CompletionForm::Auto && columns["prompt"].is_null();
+    if takes["completions"] == true && is_form_open && !rows.is_test {
+        NOTE_OF_FORM.call_once(|| notify(OPEN_FORM));
+    }
+    if takes["truth"] != true || rows.truth != GroundTruth::Label {
         return Ok(());
     }
     match records.iter().find(|record| rows.find_label(record.row, &rows.read_columns(record.row)).is_null()) {

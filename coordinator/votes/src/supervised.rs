@@ -4,21 +4,19 @@ use super::inputs::{NoSuchTask, RunInputs};
 use super::teacher_answer::Response;
 use quorum_core::group::Group;
 use quorum_core::types::{Completion, Finish};
-use quorum_core::{Task, vote};
-use quorum_model::{ModelError, Processor};
+use quorum_core::{Task, TaskKind, vote};
+use quorum_data::{Dataset, Record};
+use quorum_model::Turns;
+use quorum_proto::v1;
 
-/// The tokens of `text`, followed by the stop token.
-fn encode_with_stop(processor: &Processor, text: &str) -> Result<Vec<u32>, ModelError> {
-    let mut tokens = processor.encode_response(text)?;
-    tokens.extend(processor.stop_tokens().first());
-    Ok(tokens)
+/// A record's prompt, with `text` as the user's turn.
+pub fn make_turns<'a>(record: &'a Record, text: &'a str) -> Turns<'a> {
+    Turns { system: record.system.as_deref(), text, prefill: record.prefill.as_deref(), ..Turns::default() }
 }
 
-/// Data that was prepared for another trainer may spell the stop token after each response, where it is no text.
-fn strip_stop<'a>(processor: &Processor, response: &'a str) -> &'a str {
-    let spellings = processor.stop_tokens().iter().filter_map(|&token| processor.decode(&[token], false).ok());
-    let mut stripped = spellings.filter_map(|spelling| response.trim_end().strip_suffix(&spelling));
-    stripped.find(|rest| !rest.is_empty()).unwrap_or(response)
+/// The same with the record's responses and later questions.
+pub fn make_chat<'a>(record: &'a Record, text: &'a str) -> Turns<'a> {
+    Turns { response: record.response.as_deref(), later: &record.later_turns, ..make_turns(record, text) }
 }
 
 impl RunInputs {
@@ -28,7 +26,7 @@ impl RunInputs {
         ((task.step + u64::from(task.slot)) % count) as u32
     }
 
-    /// The supervised group for a task: one target response with reward 1.
+    /// The supervised group for a task, whose target responses have reward 1.
     ///
     /// # Errors
     /// The task, its response or the tokenizer is missing.
@@ -40,23 +38,47 @@ impl RunInputs {
         if self.config.imitates() {
             return Ok(self.make_imitated_group(task, record.row));
         }
+        self.make_chat_group(task, record, self.supervised_augmentation(task))
+    }
+
+    /// The held-out rows, in the form of a batch of this step.
+    ///
+    /// # Errors
+    /// A row cannot be tokenised.
+    pub fn list_held_out_items(&self, step: u64) -> Result<Vec<v1::BatchItem>, NoSuchTask> {
+        let mut items = Vec::new();
+        for (slot, record) in (0..).zip(self.held_out().map(Dataset::records).unwrap_or_default()) {
+            let group = self.make_chat_group(Task { purpose: TaskKind::Train, step, slot }, record, 0)?;
+            let group = v1::GroupMsg::try_from(&group).map_err(NoSuchTask::new)?;
+            items.push(v1::BatchItem { prompt: Some(self.make_prompt(TaskKind::Train, record)), group: Some(group) });
+        }
+        Ok(items)
+    }
+
+    /// A group with each of the record's responses, as the chat template writes it.
+    fn make_chat_group(&self, task: Task, record: &Record, view: u32) -> Result<Group, NoSuchTask> {
         let missing = |what: &str| NoSuchTask::new(format!("data.train, row {}: {what}", record.row));
-        let written = record.response.as_deref().ok_or_else(|| missing("no response"))?;
+        let first = record.response.as_ref().ok_or_else(|| missing("no response"))?;
         let processor = self.processor().ok_or_else(|| missing("no tokenizer to encode its response"))?;
-        let text = strip_stop(processor, written);
-        let text = text.to_owned();
-        let tokens = encode_with_stop(processor, &text).map_err(|e| missing(&e.to_string()))?;
-        let answers = [self.config.vote.answer(&text)];
-        let completion =
-            self.make_completion(task, Response { sample: 0, text, tokens, is_rewarded: true, cut: false });
+        let question = quorum_data::prompt(&record.question, &self.config.data.suffix);
+        let chat = make_chat(record, &question);
+
+        let mut completions = Vec::new();
+        for (sample, text) in (0..).zip([first].into_iter().chain(record.later_turns.iter().skip(1).step_by(2))) {
+            let tokens = processor.tokenize_last_response(chat.cut_after(sample as usize));
+            let tokens = tokens.map_err(|error| missing(&error.to_string()))?;
+            let response = Response { sample, text: text.clone(), tokens, is_rewarded: true, cut: false };
+            completions.push(Completion { view, ..self.make_completion(task, response) });
+        }
+        let answers = Vec::from_iter(completions.iter().map(|response| self.config.vote.answer(&response.text)));
         Ok(Group {
             step: task.step,
             slot: task.slot,
             prompt: record.row,
             version: task.step,
-            completions: vec![completion],
+            rewards: vec![1.0; completions.len()],
+            completions,
             vote: vote::vote(&answers, &self.config.vote),
-            rewards: vec![1.0],
         })
     }
 
@@ -71,7 +93,10 @@ impl RunInputs {
 
     /// The tokens of a complete response with this text.
     pub(super) fn tokenise_response(&self, text: &str) -> Option<Vec<u32>> {
-        encode_with_stop(self.processor()?, text).ok()
+        let processor = self.processor()?;
+        let mut tokens = processor.encode_response(text).ok()?;
+        tokens.extend(processor.stop_tokens().first());
+        Some(tokens)
     }
 
     /// The self-training group: the teacher's vote and response, with reward 1 if selected.

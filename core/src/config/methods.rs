@@ -25,7 +25,7 @@ macro_rules! methods {
     };
 }
 
-const METHODS: [Method; 20] = methods![
+const METHODS: [Method; 21] = methods![
     "mm_upt" on "digits-grpo",
     "mm_upt_lora" on "digits-grpo",
     "mm_upt_views" on "digits-grpo",
@@ -36,6 +36,7 @@ const METHODS: [Method; 20] = methods![
     "ensemble_fields" on "digits",
     "grpo" on "digits-grpo",
     "sft" on "digits",
+    "rejection_sampling" on "digits",
     "lmsi" on "digits",
     "ttrl" on "digits-grpo",
     "scrl" on "digits-grpo",

@@ -99,6 +99,11 @@ impl RunConfig {
         self.rollout.reward == RewardSource::Function && self.rollout.ground_truth == truth
     }
 
+    /// Whether the run learns the responses that stand in its data. With a schema, SFT writes them from the labels.
+    pub fn learns_responses(&self) -> bool {
+        self.objective.kind.needs_responses() && self.data.schema.is_empty()
+    }
+
     /// Whether reward functions score the held-out responses.
     pub fn validates_by_function(&self) -> bool {
         self.rollout.reward == RewardSource::Function && self.eval.rewards

@@ -7,6 +7,7 @@ use super::columns::Chosen;
 use super::documents::place_pages;
 use super::images::Loader;
 use super::kinds::is_video;
+use super::later_turns::{self, NEXT_QUESTION};
 use super::name::{folded, quoted};
 use super::notes::Note;
 use super::picture::{self, ImageCell};
@@ -69,6 +70,7 @@ impl Builder<'_> {
         let mut notes = Vec::new();
         let mut chat = self.conversation()?;
         notes.extend(self.merge_shadowed(&mut chat));
+        let mut responses = self.take_responses(&mut chat, &mut notes)?.into_iter();
         notes.extend(
             (chat.more > 0).then_some(Note::LaterQuestions).into_iter().chain(chat.rendered.then_some(Note::Rendered)),
         );
@@ -76,6 +78,7 @@ impl Builder<'_> {
         notes.extend(prefill.is_some().then_some(Note::Continued));
         notes.extend((chat.has_stray_reply && prefill.is_none()).then_some(Note::AssistantLeftOut));
         let cells = self.images(&mut chat, &mut notes)?;
+        let later_questions = chat.question.split_off(chat.question.find(NEXT_QUESTION).unwrap_or(chat.question.len()));
         let shown = self.shown(chat.question)?;
         let mut question =
             chosen.template.render(|name| shown.iter().find(|(n, _)| *n == name).map(|(_, s)| s.clone()));
@@ -83,18 +86,20 @@ impl Builder<'_> {
         if question.trim().is_empty() && cells.is_empty() {
             return Err(Fault::new(Fault::MISSING_FIELD, "neither question nor image"));
         }
-        let (question, order) = number_images(&question, (0..cells.len()).collect());
+        let (question, order) = number_images(&(question + &later_questions), (0..cells.len()).collect());
         let question = place_images(&question, order.len(), options.placement)?;
         let labels = self.labels(!choices.is_empty(), &mut notes)?;
-        let response = self.text(chosen.response.as_ref());
-        // A `solution` that is the label need not be text.
-        let response = if chosen.response == chosen.answer { response.ok().flatten() } else { response? };
-        let response = response.or(chat.response).filter(|r| !r.trim().is_empty());
+        let response = match responses.next() {
+            Some(response) => Some(response),
+            None => self.read_response(&choices)?.or(chat.response).filter(|r| !r.trim().is_empty()),
+        };
+        let responses = Vec::from_iter(responses);
         let system =
             Some(chat.system).filter(|s| !s.trim().is_empty()).or_else(|| self.prose(chosen.implied.system.as_ref()?));
         let id = self.text(chosen.id.as_ref())?;
+        let label = Label::join(&labels.texts);
         let length: usize =
-            [&id, &Label::join(&labels.texts), &response, &system].into_iter().flatten().map(String::len).sum();
+            [&id, &label, &response, &system].into_iter().flatten().chain(&responses).map(String::len).sum();
         if (question.len() + length) as u64 > options.max_record_bytes {
             return Err(Fault::too_long(options.max_record_bytes));
         }
@@ -102,13 +107,61 @@ impl Builder<'_> {
         for (index, cell) in cells.into_iter().enumerate() {
             loaded.push(self.loader.load(cell, index, self.reread)?);
         }
-        let question = place_pages(&question, order.iter().map(|&i: &usize| loaded[i].len()));
+        let mut question = place_pages(&question, order.iter().map(|&i: &usize| loaded[i].len()));
+        let later_turns = later_turns::split_off(&mut question, responses);
         let images = order.into_iter().flat_map(|i| loaded[i].clone()).collect();
         let set = chosen.implied.set.as_ref().and_then(|column| self.prose(column));
         let data_source = set.clone();
-        let record =
-            Record { id, question, images, response, system, choices, prefill, set, data_source, ..Record::default() };
+        let record = Record {
+            id,
+            question,
+            images,
+            response,
+            later_turns,
+            system,
+            choices,
+            prefill,
+            set,
+            data_source,
+            ..Record::default()
+        };
         Ok(Built { record, labels, notes, images: loaded.concat() })
+    }
+
+    /// All responses of a chat, if SFT learns them. A column of responses that the user has named replaces them, and
+    /// so does any such column beside a chat that is meant as a prompt.
+    fn take_responses(&self, chat: &mut Conversation, notes: &mut Vec<Note>) -> Result<Vec<String>, Fault> {
+        let options = self.loader.options;
+        let Some(column) = self.chosen.question.as_ref().filter(|_| options.all_turns) else { return Ok(Vec::new()) };
+        let is_named = !options.columns.response.trim_end_matches("|none").contains('|');
+        let is_prompt = chat.prefill.is_some()
+            || chat.has_stray_reply
+            || chat.response.as_ref().is_some_and(|r| r.trim().is_empty());
+        let is_replaced = self.chosen.response.is_some() && (is_named || is_prompt);
+        let is_continued = chat.prefill.is_some() && folded(column) == "prompt";
+        if is_replaced || is_continued {
+            return Ok(Vec::new());
+        }
+        let responses = later_turns::take_responses(column, chat)?;
+        let other = self.chosen.response.as_ref().filter(|_| self.chosen.response != self.chosen.answer);
+        notes.extend(other.filter(|_| !responses.is_empty()).map(|other| Note::OtherResponses(quoted(other))));
+        Ok(responses)
+    }
+
+    /// The text in the column of responses.
+    fn read_response(&self, choices: &[String]) -> Result<Option<String>, Fault> {
+        let is_for_sft = self.loader.options.all_turns;
+        if let Some(column) = self.chosen.response.as_ref().filter(|_| is_for_sft) {
+            later_turns::check_completion(column, self.row.column(column))?;
+        }
+        let response = self.text(self.chosen.response.as_ref());
+        if self.chosen.response != self.chosen.answer {
+            return response;
+        }
+        // A label need not be text. If it names an option by its text or position, the letter is learned.
+        let names_option =
+            |text: &String| !choices.is_empty() && (choices.contains(text) || text.parse::<u8>().is_ok());
+        Ok(response.ok().flatten().filter(|text| !(is_for_sft && names_option(text))))
     }
 
     fn conversation(&self) -> Result<Conversation, Fault> {

@@ -4,7 +4,7 @@
 //! In a conversation, the question is the first user turn. A system turn or a `system` column becomes the system
 //! message. A finished assistant's turn is the worked response for SFT. If the turn is only a beginning, such as
 //! `<think>` or "The answer is", the model continues it, and the run says so. A column `assistant_prefill` gives such a
-//! beginning explicitly. Later questions are ignored, and a conversation that ends with a follow-up question is
+//! beginning explicitly. Only SFT reads later questions, and a conversation that ends with a follow-up question is
 //! skipped. Lists that pandas wrote as text are parsed, and so are prompts that already contain a chat template.
 
 use super::cells::{Cell, wrong};
@@ -31,7 +31,9 @@ pub(super) struct Conversation {
     pub prefill: Option<String>,
     /// Whether the conversation is meant as a prompt, and still has a finished reply.
     pub has_stray_reply: bool,
-    /// Questions after the first, which are not read.
+    /// All turns from that reply on.
+    pub rest: Vec<Cell>,
+    /// Questions after the first.
     pub more: usize,
     /// Image placeholders in the turns after the question.
     pub later_images: usize,
@@ -40,7 +42,7 @@ pub(super) struct Conversation {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Role {
+pub(super) enum Role {
     System,
     User,
     Assistant,
@@ -55,7 +57,7 @@ pub(super) fn turn(role: &str, content: Cell) -> Cell {
 }
 
 /// The turns of a cell that is a conversation.
-fn turns(cell: &Cell) -> Option<Vec<Cell>> {
+pub(super) fn turns(cell: &Cell) -> Option<Vec<Cell>> {
     let items = cell.items();
     let all = |is: fn(&Cell) -> bool| !items.is_empty() && items.iter().all(is);
     if all(is_turn) {
@@ -135,14 +137,13 @@ impl Conversation {
         let mut roles_seen: Vec<Role> = Vec::new();
         for turn in list {
             let role = role(column, turn)?;
-            let content = turn.any(&CONTENT).unwrap_or(&Cell::Null);
             if role != Role::Assistant && this.response.is_none() {
-                let text = flat(column, content, &mut this.images)?;
+                let text = read_turn(column, turn, &mut this.images)?;
                 let is_system = role == Role::System && !text.contains(IMAGE_PLACEHOLDER);
                 append(if is_system { &mut this.system } else { &mut this.question }, &text);
-                this.images.extend(turn.any(&["images", "image"]).cloned());
             } else {
-                let text = flat(column, content, &mut Vec::new());
+                this.rest.push(turn.clone());
+                let text = read_turn(column, turn, &mut Vec::new());
                 this.later_images += text.as_ref().map_or(0, |text| text.matches(IMAGE_PLACEHOLDER).count());
                 this.more += usize::from(role == Role::User);
                 if this.response.is_none() {
@@ -162,7 +163,7 @@ impl Conversation {
     }
 }
 
-fn role(column: &str, turn: &Cell) -> Result<Role, Fault> {
+pub(super) fn role(column: &str, turn: &Cell) -> Result<Role, Fault> {
     let name = turn.any(&ROLE).and_then(Cell::as_str).unwrap_or_default();
     match name.to_ascii_lowercase().as_str() {
         "system" | "developer" => Ok(Role::System),
@@ -172,13 +173,13 @@ fn role(column: &str, turn: &Cell) -> Result<Role, Fault> {
     }
 }
 
-fn append(to: &mut String, paragraph: &str) {
+pub(super) fn append(to: &mut String, paragraph: &str) {
     to.extend([if to.is_empty() || paragraph.is_empty() { "" } else { "\n\n" }, paragraph]);
 }
 
 /// The text of a turn's content, `<image>` where a part is one.
-fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>) -> Result<String, Fault> {
-    let parts = match content {
+pub(super) fn read_turn(column: &str, turn: &Cell, images: &mut Vec<Cell>) -> Result<String, Fault> {
+    let parts = match turn.any(&CONTENT).unwrap_or(&Cell::Null) {
         Cell::Null => &[],
         Cell::List(parts) => parts.as_slice(),
         one => std::slice::from_ref(one),
@@ -189,7 +190,9 @@ fn flat(column: &str, content: &Cell, images: &mut Vec<Cell>) -> Result<String, 
         Cell::Map(_) => read_part(column, part, images),
         _ => Err(wrong(column, "has a turn whose content is neither text nor a list of parts")),
     };
-    parts.iter().map(text).collect()
+    let text = parts.iter().map(text).collect();
+    images.extend(turn.any(&["images", "image"]).cloned());
+    text
 }
 
 fn read_part(column: &str, part: &Cell, images: &mut Vec<Cell>) -> Result<String, Fault> {
@@ -225,7 +228,7 @@ mod tests {
             more: 1,
             ..Conversation::default()
         };
-        assert_eq!(read(llava).unwrap(), expected);
+        assert_eq!(Conversation { rest: Vec::new(), ..read(llava).unwrap() }, expected);
         let parts = json!([
             {"role": "system", "content": "Be brief."},
             {"role": "user", "content": [{"type": "image", "text": null}, {"type": "text", "text": "Why "}, {"type": "image_url", "image_url": {"url": "a.png"}}, "now?"]},

@@ -30,6 +30,9 @@ impl Dataset {
             if record.system.is_some() || !record.choices.is_empty() {
                 field(&mut both, Some(serde_json::json!([record.system, record.choices]).to_string()));
             }
+            for turn in &record.later_turns {
+                field(&mut both[..1], Some(turn));
+            }
             if record.prefill.is_some() {
                 field(&mut both, record.prefill.as_ref());
             }

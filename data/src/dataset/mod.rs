@@ -32,6 +32,7 @@ mod item_rows;
 mod kinds;
 mod label_studio;
 mod labels;
+mod later_turns;
 mod letters;
 mod line_errors;
 mod list_values;
@@ -212,6 +213,14 @@ impl Dataset {
     pub fn retain(&mut self, keep: impl FnMut(&Record) -> bool) {
         self.digests.take();
         self.records.retain(keep);
+    }
+
+    /// Moves the records for which `is_taken` returns true into a data set of their own.
+    #[must_use]
+    pub fn split_off(&mut self, mut is_taken: impl FnMut(&Record) -> bool) -> Self {
+        self.digests.take();
+        let records = self.records.extract_if(.., |record| is_taken(record)).collect();
+        Self { records, files: self.files.clone(), ..Self::absent(&self.path) }
     }
 
     /// Takes these records for its own. Their row numbers must differ.

@@ -16,6 +16,8 @@ pub(super) enum Note {
     ReplacedUnlabelled(String),
     /// With the column.
     Shadowed(String),
+    /// With the column.
+    OtherResponses(String),
     Continued,
     AssistantLeftOut,
     /// With the columns.
@@ -54,6 +56,10 @@ impl Note {
             Self::Shadowed(column) => format!(
                 "column `{column}` differs from the question and is ignored; to use it, set data.question_column = \
                  \"{column}\""
+            ),
+            Self::OtherResponses(column) => format!(
+                "the chat's responses are learned, and column `{column}` is ignored; to learn it, set \
+                 data.response_column = \"{column}\""
             ),
             Self::Continued => "the prompt ends inside the assistant's turn, which the model continues".into(),
             Self::AssistantLeftOut => format!(

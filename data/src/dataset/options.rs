@@ -32,6 +32,8 @@ pub struct OpenOptions {
     pub template: String,
     /// As `data.add_columns`.
     pub add_columns: bool,
+    /// As `data.all_turns`, but off unless the data is opened for SFT.
+    pub all_turns: bool,
     pub answer_form: AnswerForm,
     /// As `data.answer_lists`.
     pub answer_lists: bool,
@@ -105,6 +107,7 @@ impl From<&DataSection> for OpenOptions {
             placement: section.image_placement,
             template: section.template.clone(),
             add_columns: section.add_columns,
+            all_turns: false,
             answer_form: section.answer_form,
             answer_lists: section.answer_lists,
             image_root: (!section.image_root.is_empty()).then(|| PathBuf::from(&section.image_root)),

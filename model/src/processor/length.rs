@@ -36,7 +36,7 @@ impl Processor {
         text: &str,
         images: &[(u32, u32)],
     ) -> Result<PromptLength, ModelError> {
-        self.measure_turns(super::Turns { system, text, prefill: None }, images)
+        self.measure_turns(super::Turns { system, text, ..Default::default() }, images)
     }
 
     /// The same for [`Processor::encode_turns`].
@@ -47,16 +47,12 @@ impl Processor {
         if self.is_contrastive() {
             return self.length_of_image_alone(images);
         }
-        let messages = self.conversation(turns, images.len())?;
+        let ids = self.tokenize_prompt(turns, images.len())?;
         if let Some(image_tokens) = self.own_tokens.map(|tokens| tokens * images.len()) {
-            return Ok(PromptLength {
-                tokens: self.conversation_ids(&messages)?.len() + image_tokens,
-                image_tokens,
-                patches: 0,
-            });
+            return Ok(PromptLength { tokens: ids.len() + image_tokens, image_tokens, patches: 0 });
         }
         let crops = self.crops(images.iter().copied())?;
-        let ids = self.expand(&self.conversation_ids(&messages)?, &crops)?;
+        let ids = self.expand(&ids, &crops)?;
         let image_tokens = ids.iter().filter(|&&id| Some(id) == self.image_token).count();
         let patches = crops.iter().map(|c| c.count() * c.grid.iter().product::<usize>()).sum();
         Ok(PromptLength { tokens: ids.len(), image_tokens, patches })
@@ -72,7 +68,7 @@ impl Processor {
         if self.is_contrastive() {
             return measure();
         }
-        let text = self.render(&self.conversation(turns, images.len())?)?;
+        let text = self.render_turns(turns, images.len())?;
         let Some(mut tokens) = self.tokenizer.bound_tokens(&text) else { return measure() };
         if let Some(own_tokens) = self.own_tokens {
             return Ok(tokens + own_tokens * images.len());

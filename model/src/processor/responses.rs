@@ -25,8 +25,7 @@ impl Processor {
     /// What the chat template writes after a response.
     fn write_end_of_turn(&self) -> Option<String> {
         let turn = |role: &str| json!({"role": role, "content": self.plain(STAND_IN)});
-        let variables = self.options.variables(self.tokenizer.named());
-        let text = self.template.render(&json!([turn("user"), turn("assistant")]), false, &variables).ok()?;
+        let text = self.render_finished(&json!([turn("user"), turn("assistant")])).ok()?;
         text.split(STAND_IN).nth(2).map(str::to_owned)
     }
 

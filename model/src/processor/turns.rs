@@ -7,7 +7,7 @@ const PREFILL_ROLE: &str = "quorum_prefill";
 const THOUGHT: &str = "<think>";
 
 /// The texts of one prompt.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Turns<'a> {
     /// `None` takes the system prompt of the template options, if any.
     pub system: Option<&'a str>,
@@ -15,6 +15,25 @@ pub struct Turns<'a> {
     pub text: &'a str,
     /// The beginning of the assistant's turn.
     pub prefill: Option<&'a str>,
+    /// In supervised training: the rest of the assistant's turn.
+    pub response: Option<&'a str>,
+    /// The turns after that response, the user's and the assistant's alternately. The prompt is then all that precedes
+    /// the last response.
+    pub later: &'a [String],
+}
+
+impl Turns<'_> {
+    /// The same chat up to its response of that index.
+    #[must_use]
+    pub fn cut_after(self, response: usize) -> Self {
+        Self { later: self.later.get(..2 * response).unwrap_or(self.later), ..self }
+    }
+
+    /// The `<image>` marks in the user's turns.
+    pub fn count_images(&self) -> usize {
+        let later_questions = self.later.iter().step_by(2).map(String::as_str);
+        later_questions.chain([self.text]).map(|text| text.matches(super::IMAGE_MARK).count()).sum()
+    }
 }
 
 pub(super) fn make_prefill_message(prefill: &str) -> Value {

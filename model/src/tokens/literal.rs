@@ -15,13 +15,13 @@ const MARK: char = '\u{FDD0}';
 const ALIAS: char = '\u{FDD1}';
 
 /// The messages with [`MARK`] inside every special spelling, or `None` if there is none.
-/// Roles and part types are left alone.
+/// Roles and part types are left alone. In the assistant's turns, only the `controls` are marked, and markup is kept.
 ///
 /// # Errors
 /// The text holds one of the two characters that this module uses.
-pub(super) fn shield(messages: &Value, specials: &[String]) -> Result<Option<Value>, ModelError> {
+pub(super) fn shield(messages: &Value, specials: &[String], controls: &[String]) -> Result<Option<Value>, ModelError> {
     let mut found = false;
-    let shielded = walk(messages, specials, &mut found);
+    let shielded = walk(messages, specials, controls, &mut found);
     if !found {
         return Ok(None);
     }
@@ -35,7 +35,7 @@ pub(super) fn shield(messages: &Value, specials: &[String]) -> Result<Option<Val
     Ok(Some(shielded))
 }
 
-fn walk(value: &Value, specials: &[String], found: &mut bool) -> Value {
+fn walk(value: &Value, specials: &[String], controls: &[String], found: &mut bool) -> Value {
     match value {
         Value::String(text) => {
             let mut text = text.clone();
@@ -48,11 +48,12 @@ fn walk(value: &Value, specials: &[String], found: &mut bool) -> Value {
             }
             Value::from(text)
         }
-        Value::Array(items) => items.iter().map(|v| walk(v, specials, found)).collect(),
+        Value::Array(items) => items.iter().map(|v| walk(v, specials, controls, found)).collect(),
         Value::Object(map) => {
+            let specials = if value["role"] == "assistant" { controls } else { specials };
             let field = |(k, v): (&String, &Value)| match k.as_str() {
                 "role" | "type" => (k.clone(), v.clone()),
-                _ => (k.clone(), walk(v, specials, found)),
+                _ => (k.clone(), walk(v, specials, controls, found)),
             };
             Value::Object(map.iter().map(field).collect::<Map<_, _>>())
         }

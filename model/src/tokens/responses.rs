@@ -73,10 +73,14 @@ impl TextTokenizer {
         self.decode(&content, false)
     }
 
+    pub(super) fn list_control_spellings(&self) -> Vec<String> {
+        let controls = self.specials.iter().filter(|(id, _)| self.is_control(*id));
+        controls.map(|(_, token)| token.content.clone()).collect()
+    }
+
     pub(crate) fn encode_response(&self, text: &str) -> Result<Vec<u32>, ModelError> {
-        let spelled = self.specials.iter().filter(|(id, token)| self.is_control(*id) && text.contains(&token.content));
-        let spellings = Vec::from_iter(spelled.map(|(_, token)| token.content.clone()));
-        self.check_response(match literal::shield(&text.into(), &spellings)? {
+        let controls = self.list_control_spellings();
+        self.check_response(match literal::shield(&text.into(), &controls, &controls)? {
             Some(Value::String(shielded)) => self.make_literal_encoder()?.encode(&shielded)?,
             _ => self.encode(text)?,
         })

@@ -119,7 +119,9 @@ fn the_bound_on_a_prompt_is_never_below_its_length_and_refuses_the_same() {
         let processor = Checkpoint::open(&fixture(family)).unwrap().processor;
         for (text, images) in texts.into_iter().flat_map(|text| [0, 1, 2].map(|images| (text, images))) {
             let turns =
-                quorum_model::Turns { system: None, text: &format!("{text}{}", "क़".repeat(40)), prefill: None };
+                quorum_model::Turns {
+                    system: None, text: &format!("{text}{}", "क़".repeat(40)), ..Default::default()
+                };
             let sizes = vec![(300, 200); images];
             match (processor.measure_turns(turns, &sizes), processor.bound_tokens(turns, &sizes)) {
                 (Ok(length), Ok(bound)) => assert!((0..1200).contains(&(bound - length.tokens)), "{family}: {text}"),

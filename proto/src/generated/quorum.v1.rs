@@ -482,6 +482,12 @@ pub struct PromptSpec {
     /// all views have the original images.
     #[prost(string, repeated, tag = "6")]
     pub rotated_texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In supervised training: the data's response to `text`, and the turns after it, which are the user's and the
+    /// assistant's alternately. The group has one completion for each response, and `images` has those of all turns.
+    #[prost(string, optional, tag = "7")]
+    pub response: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "8")]
+    pub later_turns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// One response to sample.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -720,6 +726,9 @@ pub struct NextBatchRequest {
     pub step: u64,
     #[prost(double, tag = "3")]
     pub wait_seconds: f64,
+    /// Asks for the held-out rows of supervised training instead. The learner only measures its loss on them.
+    #[prost(bool, tag = "4")]
+    pub held_out: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchItem {

@@ -83,6 +83,7 @@ fn belongings(home: &Path, page: &str) {
         ("test-questions.jsonl", rows("held-out", 6)),
         ("questions.jsonl", rows("photos", 4)),
         ("more.jsonl", rows("week2", 4)),
+        ("worked.jsonl", rows("photos", 4).replace("answer", "response")),
         ("labels.jsonl", labels),
         ("table.toml", table),
         ("score.py", String::from_iter(blocks(page, "python").take(1))),
@@ -121,6 +122,7 @@ fn failure(home: &Path, line: &str, endpoint: &str) -> Option<String> {
         ("run.steps=20 --kills 20", "run.steps=3 --kills 1"),
         // Random weights learn nothing, which only a named step exports.
         ("export runs/mine --to", "export runs/mine --step last --to"),
+        ("export runs/grpo --to", "export runs/grpo --step last --to"),
         ("--model runs/base --out", "--model runs/base/checkpoints/step-000002 --out"),
         ("export runs/fruit --to", "export runs/fruit --step last --to"),
         ("export runs/invoices --to", "export runs/invoices --step last --to"),

@@ -47,7 +47,7 @@ fn the_other_recipes_that_reward_rollouts_end_with_the_same_bits() {
 #[test]
 #[ignore = "slow"]
 fn recipes_that_fine_tune_end_with_the_same_bits() {
-    ends_the_same("sft", &[TINY_LABELS]);
+    ends_the_same("rejection_sampling", &[TINY_LABELS]);
     ends_the_same("lmsi", &[]);
     ends_the_same("genixer", &[]);
 }

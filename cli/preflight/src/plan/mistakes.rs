@@ -166,9 +166,16 @@ fn data(found: &mut LoadedInputs, plan: &mut Plan) {
         Ok(train) => found.train = Some(train.into_input_rows()),
         Err(e) => plan.mistakes.push(e.to_string()),
     }
+    prepare::held_out::fit_test(&mut found.config);
     if found.config.eval.enabled && !found.config.data.test.is_empty() {
         match prepare::test_data(&found.config) {
             Ok(test) => found.test = Some(test),
+            Err(e) => plan.mistakes.push(e.to_string()),
+        }
+    }
+    if let Some((train, processor)) = found.train.as_mut().zip(found.processor.as_ref()) {
+        match prepare::held_out::leave_out(&found.config, train, processor) {
+            Ok(note) => plan.notes.extend(note),
             Err(e) => plan.mistakes.push(e.to_string()),
         }
     }

@@ -3,13 +3,13 @@
 use super::PrepareError;
 use super::fit::fit_positions;
 use super::lengths::{Followed, Ruler};
-use super::schema;
+use super::{responses, schema};
 use quorum_core::config::{DataSection, RunConfig};
 use quorum_core::reward::RewardSource;
 use quorum_data::dataset::{AcceptedSplit, NO_LABELLED_FIELD};
 use quorum_data::{DataError, Dataset, Fault, ImageCheck};
 use quorum_model::Checkpoint;
-use quorum_store::opening::{AcceptedData, open_checked, open_within_memory};
+use quorum_store::opening::{AcceptedData, open_checked, open_with_responses, open_within_memory};
 use quorum_votes::sample_only::SampleOnly;
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -163,8 +163,11 @@ fn open_training_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset,
     if !config.objective.kind.needs_responses() {
         questions.response_column = "none".to_owned();
     }
-    let is_for_function = config.rollout.reward == RewardSource::Function;
-    let open = if is_for_function { open_for_function } else { open_checked };
+    let open = match config.rollout.reward {
+        _ if config.learns_responses() => open_with_responses,
+        RewardSource::Function => open_for_function,
+        _ => open_checked,
+    };
     let mut train = open(&config.data.train, &questions, check).map_err(|e| PrepareError::data(key, e))?;
     check_data_sources(config, &train)?;
     if config.rewards_by_labels() {
@@ -173,13 +176,8 @@ fn open_training_data(config: &RunConfig, check: &ImageCheck) -> Result<Dataset,
     if config.objective.kind.needs_responses() && train.schema().is_some() {
         train.find_labels().map_err(|e| PrepareError::data(key, e))?;
         train.edit_input_rows(|images| skip_unlabelled(key, images))?;
-    } else if config.objective.kind.needs_responses()
-        && let Some(r) = train.records().iter().find(|r| r.response.is_none())
-    {
-        return Err(PrepareError::Unfit(format!(
-            "data.train {}; objective.kind = \"sft\" needs one in every row",
-            train.describe_row(r.row, &format!("no response (column {})", config.data.response_column))
-        )));
+    } else if config.learns_responses() {
+        responses::complete(config, &mut train)?;
     }
     Ok(train)
 }

@@ -4,11 +4,13 @@ use super::PrepareError;
 use super::choices;
 use super::data::{self, RunData};
 use super::fit::{fit, fit_positions};
+use super::held_out;
 use super::lengths::Ruler;
 use super::model::{CheckedWeights, Hashes, check_weights};
 use super::pixels::{PromptSet, fit_pixels};
 use super::prompts::fit_suffix;
 use super::request::RunRequest;
+use super::responses::fit_to_responses;
 use super::resume::Stored;
 use super::thought::fit_thought;
 use super::tiles::fit_tiles;
@@ -50,6 +52,9 @@ pub(super) fn open_inputs(
     let mut input_notes = Vec::new();
     if !is_resumed {
         (config, input_notes) = fit_positions(config, checkpoint.processor.max_positions());
+        if trains {
+            input_notes.extend(held_out::fit_test(&mut config));
+        }
     }
 
     let accepted = stored.and_then(|stored| stored.read_accepted_rows(&config));
@@ -58,6 +63,13 @@ pub(super) fn open_inputs(
     let mut do_all_fit = false;
     if !is_resumed {
         input_notes.extend(fit_suffix(request, &mut config, &data.train));
+        input_notes.extend(fit_to_responses(
+            request,
+            &mut config,
+            &data.train,
+            &mut data.test,
+            &mut checkpoint.processor,
+        )?);
         let sets = PromptSet::list(&config, Some(&data.train), data.test.as_ref());
         let fitted = fit_pixels(&mut config, &mut checkpoint.processor, &sets);
         input_notes.extend(fitted.note);
@@ -70,7 +82,11 @@ pub(super) fn open_inputs(
     if !is_resumed && !sample_only.is_some_and(SampleOnly::votes) {
         data.check_skipped(&config)?;
     }
-    let RunData { train, mut test, .. } = data;
+    let RunData { mut train, mut test, .. } = data;
+    let ruler = Ruler::new(&config, &checkpoint.processor);
+    let held_out = if trains { held_out::take(&config, &mut train, &ruler)? } else { None };
+    input_notes.extend(held_out.as_ref().map(|held_out| held_out.note.clone()));
+    let held_out = held_out.and_then(|held_out| held_out.rows);
     if checkpoint.processor.is_contrastive()
         && let Some(questions) = &mut test
     {
@@ -84,6 +100,7 @@ pub(super) fn open_inputs(
         None => check_weights(&config, &checkpoint, trains)?,
     };
     hashes.extend(train.list_installed_fonts().map(|fonts| ("fonts", fonts)));
+    hashes.extend(held_out.as_ref().map(|rows| ("held_out", rows.digest())));
     let has_accepted_rows = accepted.is_some();
     match stored.zip(accepted) {
         Some((stored, accepted)) => stored.verify_rows(&accepted, &train, test.as_ref())?,
@@ -122,6 +139,9 @@ pub(super) fn open_inputs(
     let toml = config::to_toml(&config)?;
     let mut inputs = RunInputs::new(config, toml, train, test, model);
     inputs.sample_only = sample_only;
+    if let Some(rows) = held_out {
+        inputs.set_held_out(rows);
+    }
     if trains {
         input_notes.extend(attach_row_details(&mut inputs)?);
     }

@@ -4,6 +4,7 @@ use quorum_core::config::RunConfig;
 use quorum_data::decode::DecodeError;
 use quorum_data::{Dataset, Limits, Record};
 use quorum_model::{ModelError, Processor, PromptLength, Turns};
+use quorum_votes::supervised::{make_chat, make_turns};
 
 /// What a record's prompt is followed by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,20 +13,26 @@ pub enum Followed {
     Sampled,
     /// A response of an evaluation.
     Evaluated,
-    /// Its own response, and the stop token.
+    /// Its own response. Of a chat, the last one counts.
     Given,
+    /// The response of a teacher, or the one that a schema's labels make.
+    Taught,
 }
 
 impl Followed {
     /// The response kind that the training objective uses.
     pub fn for_training(config: &RunConfig) -> Self {
-        if config.objective.kind.samples() { Self::Sampled } else { Self::Given }
+        match config.objective.kind.samples() {
+            true => Self::Sampled,
+            false if config.learns_responses() => Self::Given,
+            false => Self::Taught,
+        }
     }
-}
 
-/// A record's prompt, with `text` as the user's turn.
-pub fn make_turns<'a>(record: &'a Record, text: &'a str) -> Turns<'a> {
-    Turns { system: record.system.as_deref(), text, prefill: record.prefill.as_deref() }
+    /// A record's turns, with `text` as its first question.
+    pub fn make_turns<'a>(self, record: &'a Record, text: &'a str) -> Turns<'a> {
+        if self == Self::Given { make_chat(record, text) } else { make_turns(record, text) }
+    }
 }
 
 /// Measures prompts under one configuration and model.
@@ -68,7 +75,7 @@ impl<'a> Ruler<'a> {
         let sizes = self.list_image_sizes(record)?;
         let mut prompt = PromptLength::default();
         for text in self.list_wordings(record, followed) {
-            let other = self.processor.measure_turns(make_turns(record, &text), &sizes)?;
+            let other = self.processor.measure_turns(followed.make_turns(record, &text), &sizes)?;
             prompt = if other.tokens > prompt.tokens { other } else { prompt };
         }
         Ok(Length { prompt, response: self.count_response(record, followed)? })
@@ -88,7 +95,10 @@ impl<'a> Ruler<'a> {
 
     fn count_response(&self, record: &Record, followed: Followed) -> Result<usize, ModelError> {
         Ok(match (followed, &record.response) {
-            (Followed::Given, Some(text)) => self.processor.encode_response(text)?.len() + 1,
+            (Followed::Given, Some(_)) => {
+                self.processor.tokenize_last_response(make_chat(record, &record.question))?.len()
+            }
+            (Followed::Taught, Some(text)) => self.processor.encode_response(text)?.len() + 1,
             (Followed::Evaluated, _) => self.config.eval_tokens() as usize,
             _ => self.config.rollout.max_new_tokens as usize,
         })
@@ -109,7 +119,7 @@ impl<'a> Ruler<'a> {
         let sizes = self.list_image_sizes(record)?;
         let limit = self.limit_prompt(self.count_response(record, followed)?);
         for text in self.list_wordings(record, followed) {
-            if self.processor.bound_tokens(make_turns(record, &text), &sizes)? > limit {
+            if self.processor.bound_tokens(followed.make_turns(record, &text), &sizes)? > limit {
                 return Ok(false);
             }
         }

@@ -2,6 +2,7 @@
 //!
 //! [`configuration`] turns a request into settings, and [`prepare`] opens everything that they name.
 
+pub mod answering;
 mod choices;
 #[cfg(test)]
 mod cut_off;
@@ -10,6 +11,7 @@ pub mod decisions;
 mod export_task;
 pub mod fit;
 pub mod general;
+pub mod held_out;
 mod identity;
 mod inputs;
 pub mod label_limit;
@@ -20,6 +22,7 @@ pub(crate) mod notes;
 pub mod pixels;
 pub mod prompts;
 mod request;
+pub mod responses;
 pub mod resume;
 pub mod row_texts;
 mod sample;

@@ -1,6 +1,6 @@
 //! Helps the user to see that the model gets the prompt that was meant.
 
-use super::lengths::make_turns;
+use super::lengths::Followed;
 use super::request::RunRequest;
 use super::sample::some;
 use quorum_core::answer::asks_for_format;
@@ -77,7 +77,8 @@ pub(crate) fn check_template(request: &RunRequest, config: &RunConfig, data: &Da
 pub(super) fn describe_first_prompt(inputs: &RunInputs) -> Option<String> {
     let record = inputs.record(Task { purpose: TaskKind::Train, step: 0, slot: 0 }).ok()?;
     let text = quorum_data::prompt(&record.question, &inputs.config.data.suffix);
-    let prompt = inputs.processor()?.render_turns(make_turns(record, &text), record.images.len()).ok()?;
+    let turns = Followed::for_training(&inputs.config).make_turns(record, &text);
+    let prompt = inputs.processor()?.render_turns(turns, record.images.len()).ok()?;
     let mut characters = Vec::from_iter(prompt.chars());
     if characters.len() > 2 * SHOWN {
         characters.splice(SHOWN..characters.len() - SHOWN, " […] ".chars());

@@ -305,6 +305,7 @@ pub(crate) fn same_content(stored: &Stored, inputs: &RunInputs, hashes: &Hashes)
         let name = match *key {
             "model_files" | "side_files" | "frozen_sha256" => "model.path",
             "data_train" => "data.train",
+            "held_out" => "the held-out rows",
             _ => "data.test",
         };
         if let Some(then) = stored.meta.get(*key).filter(|then| *then != hash) {

@@ -23,8 +23,8 @@ pub const ROW_OPTIONS: &str = "row_options";
 pub const OPEN_COLUMNS: &str = "open_columns";
 
 pub(super) fn record(inputs: &RunInputs) -> Vec<Write> {
-    let mut writes = record_text(inputs, ROW_SYSTEM, |record| record.system.as_deref());
-    writes.extend(record_text(inputs, ROW_PREFILL, |record| record.prefill.as_deref()));
+    let mut writes = record_text(inputs, ROW_SYSTEM, &inputs.config.template.system, |record| record.system.as_deref());
+    writes.extend(record_text(inputs, ROW_PREFILL, "", |record| record.prefill.as_deref()));
     let has_options = inputs.train().records().iter().any(|record| !record.choices.is_empty());
     writes.extend(has_options.then(|| Write::Meta { key: ROW_OPTIONS, value: true.to_string() }));
     if inputs.config.rollout.reward == RewardSource::Function {
@@ -34,11 +34,17 @@ pub(super) fn record(inputs: &RunInputs) -> Vec<Write> {
     writes
 }
 
-fn record_text(inputs: &RunInputs, keys: RowTextKeys, get_text: fn(&Record) -> Option<&str>) -> Vec<Write> {
+/// A row without such a text has the `default`.
+fn record_text(
+    inputs: &RunInputs,
+    keys: RowTextKeys,
+    default: &str,
+    get_text: fn(&Record) -> Option<&str>,
+) -> Vec<Write> {
     let list_texts = || inputs.test().into_iter().chain([inputs.train()]).flat_map(Dataset::records).map(get_text);
     let Some(first) = list_texts().flatten().next() else { return Vec::new() };
     let mut writes = vec![Write::Meta { key: keys.present, value: true.to_string() }];
-    if list_texts().all(|text| text == Some(first)) {
+    if list_texts().all(|text| text.unwrap_or(default) == first) {
         writes.push(Write::Meta { key: keys.shared, value: first.to_owned() });
     }
     writes

@@ -22,7 +22,7 @@ pub const MACHINE_KEYS: &str = "cluster. cache. learner.threads";
 
 /// They are plainly about training steps, so a command that reads other keys and trains nothing may ignore them.
 pub const TRAINING_KEYS: &str = "run. objective. optim. train. replay. checkpoint. sentinel. learner. forgetting. \
-    judge. eval.enabled eval.every teacher.every teacher.rate teacher.final_rate rollout.prompts_per_step \
+    judge. eval.enabled eval.every eval.loss teacher.every teacher.rate teacher.final_rate rollout.prompts_per_step \
     rollout.max_lag rollout.partial rollout.refill rollout.train_size rollout.repeats rollout.blind_share \
     rollout.overlong_buffer view.shift view.rotate view.scale view.contrast view.ramp_steps \
     view.crop view.fixed";
@@ -45,7 +45,11 @@ pub struct KeyUse {
 
 /// A command that takes `--set` and is not listed here reads every key, or checks the keys itself.
 pub const KEY_USES: &[KeyUse] = &[
-    KeyUse { command: "eval", reads: &[SAMPLING_KEYS, "eval."], except: &[VOTE_FILTERS, "eval.enabled eval.every"] },
+    KeyUse {
+        command: "eval",
+        reads: &[SAMPLING_KEYS, "eval."],
+        except: &[VOTE_FILTERS, "eval.enabled eval.every eval.loss"],
+    },
     KeyUse {
         command: "answer",
         reads: &[SAMPLING_KEYS, "eval.max_new_tokens eval.scores eval.temperature"],

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use quorum_cluster::logging::notify;
 use quorum_core::RunConfig;
 use quorum_core::answer::Label;
+use quorum_core::config::ObjectiveKind;
 use quorum_core::text::count;
 use quorum_data::dataset::fold_column_name;
 use quorum_data::schema::Schema;
@@ -15,9 +16,11 @@ use quorum_hub::{self as hub, Part};
 use quorum_model::{Checkpoint, Processor};
 use quorum_output::print::show;
 use quorum_preflight::prepare::fit::fit_positions;
-use quorum_preflight::prepare::lengths::{Followed, Ruler, make_turns};
+use quorum_preflight::prepare::held_out;
+use quorum_preflight::prepare::lengths::{Followed, Ruler};
 use quorum_preflight::prepare::pixels::{PromptSet, fit_pixels};
 use quorum_preflight::prepare::prompts::fit_suffix;
+use quorum_preflight::prepare::responses::fit_to_responses;
 use quorum_preflight::prepare::unusual::{describe_choices, describe_data};
 use quorum_preflight::prepare::{test_data, training_data};
 use quorum_store::record::images;
@@ -69,7 +72,8 @@ pub(crate) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
         train = Some(training_data(&config)?.into_input_rows());
     }
     let mut test = None;
-    if !config.data.test.is_empty() {
+    let mut notes = Vec::from_iter(held_out::fit_test(&mut config));
+    if !config.data.test.is_empty() && notes.is_empty() {
         test = Some(test_data(&config)?);
     }
     if let Some(train) = &mut train
@@ -81,7 +85,10 @@ pub(crate) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
 
     let limit = if options.limit == 0 { usize::MAX } else { options.limit };
     let schema = Schema::from_section(&config.data);
-    let mut notes = Vec::from_iter(train.as_ref().and_then(|train| fit_suffix(&run.request(), &mut config, train)));
+    notes.extend(train.as_ref().and_then(|train| fit_suffix(&run.request(), &mut config, train)));
+    if let Some(train) = &train {
+        notes.extend(fit_to_responses(&run.request(), &mut config, train, &mut test, &mut processor)?);
+    }
     let prompts = PromptSet::list(&config, train.as_ref(), test.as_ref());
     let fitted = fit_pixels(&mut config, &mut processor, &prompts);
     notes.extend(fitted.note);
@@ -113,7 +120,12 @@ pub(crate) fn run(run: &RunOptions, DataCommand::Show(options): &DataCommand) ->
 
 /// Loads the configuration with only the data sets to show, and downloads what is needed to render their prompts.
 fn load_config(run: &RunOptions) -> anyhow::Result<RunConfig> {
-    let mut config = QueriedModel::new(run, None, None)?.configuration(&[])?;
+    let model = QueriedModel::new(run, None, None)?;
+    let mut config = model.configuration(&[])?;
+    if model.is_run() && run.model.is_some() && run.recipe.is_none() && config.learns_responses() {
+        // `train` would go on from that run by GRPO.
+        config.objective.kind = ObjectiveKind::Grpo;
+    }
     ensure!(!config.model.path.is_empty(), "give the model whose prompts to show: --model MODEL");
     match (&run.data, &run.test) {
         (None, Some(_)) => config.data.train.clear(),
@@ -139,14 +151,16 @@ impl<'a> ShownRow<'a> {
             image_names.push(name.unwrap_or_else(|| format!("embedded:{:.16}", image.hash())));
         }
 
+        let is_learned = config.learns_responses() && record.response.is_some() && set == "train";
+        let followed = if is_learned { Followed::Given } else { Followed::Evaluated };
         Ok(Self {
             set,
             row: record.row,
             id: record.id.as_deref(),
             question: &record.question,
             system,
-            prompt: processor.render_turns(make_turns(record, &text), record.images.len())?,
-            prompt_tokens: Ruler::new(config, processor).length(record, Followed::Evaluated)?.prompt.tokens,
+            prompt: processor.render_turns(followed.make_turns(record, &text), record.images.len())?,
+            prompt_tokens: Ruler::new(config, processor).length(record, followed)?.prompt.tokens,
             images: image_names,
             choices: &record.choices,
             labels: record.answer.as_deref().map(Label::answers).unwrap_or_default(),

@@ -18,6 +18,7 @@ use std::process::ExitCode;
 const BEFORE_TRIAL: &str = "the run will probably need far less time and memory: these figures assume the longest \
                             responses and the largest images, but a trial chooses the prompt, the images and the \
                             vote; `quorum probe` makes that trial";
+const BEFORE_SFT_TRIAL: &str = "these figures assume the largest images, but a trial may choose smaller ones";
 /// The compute capabilities of common cards without bf16.
 const OLDER_CARDS: [(&str, f32); 4] = [("T4", 7.5), ("2080", 7.5), ("V100", 7.0), ("P100", 6.0)];
 
@@ -103,11 +104,11 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     plan.mistakes.extend(setup.refusal.take());
     plan.notes.splice(..0, setup.notes.iter().map(|note| note.trim_start_matches("note: ").to_owned()));
     plan.chosen = setup.settings;
-    let has_trial =
-        situation.is_some_and(|known| known.scope == Scope::Everything && known.config.data.schema.is_empty());
+    let scope_of_trial = situation.filter(Situation::needs_trial).map(|known| known.scope);
+    let before_trial = if scope_of_trial == Some(Scope::Sft) { BEFORE_SFT_TRIAL } else { BEFORE_TRIAL };
     plan.notes.extend(decisions.iter().map(ToString::to_string));
     // The notes follow the time, so this one comes first.
-    plan.notes.splice(..0, has_trial.then(|| BEFORE_TRIAL.to_owned()));
+    plan.notes.splice(..0, scope_of_trial.map(|_| before_trial.to_owned()));
     plan.choices = decisions;
     plan
 }
@@ -127,7 +128,7 @@ fn examine_situation(
     }
     let mut place = find_named_place(run, &config);
     let has_cards = || described_cards.is_some() || gpus::find_cards().is_ok_and(|cards| !cards.is_empty());
-    if scope == Scope::Everything && run.auto.is_some() && has_cards() {
+    if scope.includes_machine() && run.auto.is_some() && has_cards() {
         let setup = choose_settings(&mut run.clone(), &request, described_cards).ok()?;
         if setup.gpu_bytes.is_some() {
             place = Place::Gpus { holds_full_training: setup.refusal.is_none() };

@@ -1,6 +1,7 @@
 //! What a model card says about a run.
 
 use crate::show::card::lineage::Lineage;
+use crate::show::report::LossReport;
 use quorum_core::health::rollback::Rollback;
 use quorum_votes::evaluate::{EvalMetrics, Gains};
 use quorum_votes::forgetting::Forgetting;
@@ -45,6 +46,7 @@ pub struct Facts {
     pub before: Option<EvalMetrics>,
     pub after: Option<EvalMetrics>,
     pub gain: Option<Gains>,
+    pub held_out_loss: Option<LossReport>,
     /// The test rows that are also in the training data.
     pub trained_test_rows: u64,
     pub outcome: Outcome,

@@ -3,6 +3,7 @@
 use super::facts::Facts;
 use super::fields;
 use crate::show::measures::MEASURES;
+use crate::show::report::LossReport;
 use quorum_core::config::{Precision, RunConfig};
 use quorum_votes::evaluate::{EvalMetrics, Gains};
 use quorum_votes::outcome::TestRows;
@@ -19,9 +20,15 @@ pub(super) fn write_section(out: &mut String, config: &RunConfig, facts: &Facts)
     for outcome in &facts.compared {
         let _ = writeln!(out, "Compared with the base model: **{}**: {}.\n", outcome.level, outcome.in_brief());
     }
+    if let Some(LossReport { before, after, rows }) = facts.held_out_loss {
+        let _ = writeln!(out, "The held-out loss per token went from {before:.3} to {after:.3} (n = {rows}).\n");
+    }
+    if facts.lineage.runs.len() > 1 {
+        let _ = writeln!(out, "Here, *base* is the model that the last run began with.\n");
+    }
 
     let (Some(before), Some(after)) = (&facts.before, &facts.after) else {
-        if facts.compared.is_empty() {
+        if facts.compared.is_empty() && facts.held_out_loss.is_none() {
             let _ = writeln!(out, "No held-out evaluation of these weights was made; nothing is claimed.\n");
         }
         return;

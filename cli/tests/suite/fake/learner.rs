@@ -102,7 +102,7 @@ impl Learner {
         step: u64,
         wait_seconds: f64,
     ) -> Result<(v1::BatchHead, Vec<v1::BatchItem>), Status> {
-        let request = v1::NextBatchRequest { caller: Some(self.caller()), step, wait_seconds };
+        let request = v1::NextBatchRequest { caller: Some(self.caller()), step, wait_seconds, held_out: false };
         let mut stream = self.client.next_batch(request).await?.into_inner();
         let mut head = None;
         let mut items = Vec::new();

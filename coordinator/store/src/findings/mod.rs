@@ -147,6 +147,9 @@ impl Findings {
             let remark = format!("only the model of step {other} was measured: {}", self.assess(other).level);
             outcome.line += &format!("; {remark}");
             outcome.evidence = remark;
+        } else if outcome == Outcome::default() && self.config.eval.loss && self.config.learns_responses() {
+            outcome.finding = "the accuracy is unknown".to_owned();
+            outcome.evidence = "without labels in a test, SFT measures only the held-out loss".to_owned();
         }
         self.present(step, outcome)
     }

@@ -14,6 +14,12 @@ pub fn open_checked(path: &str, section: &DataSection, check: &ImageCheck) -> Re
     open_lazily(path, OpenOptions { render_on_demand: false, check: check.clone(), ..OpenOptions::from(section) })
 }
 
+/// The same with the responses that SFT learns.
+pub fn open_with_responses(path: &str, section: &DataSection, check: &ImageCheck) -> Result<Dataset, DataError> {
+    let options = OpenOptions { render_on_demand: false, check: check.clone(), ..OpenOptions::from(section) };
+    open_lazily(path, OpenOptions { all_turns: section.all_turns, ..options })
+}
+
 /// Opens a data set for a command that needs this many bytes for each cell of a schema.
 pub fn open_within_memory(path: &str, section: &DataSection, cell_bytes: u64) -> Result<Dataset, DataError> {
     open_lazily(path, OpenOptions { cell_bytes, ..OpenOptions::from(section) })

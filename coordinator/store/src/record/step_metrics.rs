@@ -7,7 +7,8 @@
 //! `entropy`, `kl` and `loss` cover only trained tokens. `drift_lost_ratio` is in the step that follows a check for
 //! drift. With a schema, `agreement_by_field/NAME` is the agreement on one field, `absent_by_field/NAME` its share of
 //! null, `alike_by_field/NAME` the share of the pairs of images with the same value, and `valid_ratio` that of valid
-//! objects. In `timing.jsonl`, `wait_seconds`, `sample_seconds` and `train_seconds` add up to `step_seconds`.
+//! objects. In SFT, `held_out_loss` is measured after its step, and the first step also has `held_out_loss_before`.
+//! In `timing.jsonl`, `wait_seconds`, `sample_seconds` and `train_seconds` add up to `step_seconds`.
 
 use quorum_core::config::RunConfig;
 use quorum_core::group::Group;
@@ -16,7 +17,7 @@ use quorum_votes::reward_program::REWARD_BY_PART;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Names of the numbers in metrics.jsonl, the learner's among them; no run has all of them.
-pub const METRICS: [&str; 50] = [
+pub const METRICS: [&str; 53] = [
     "agreement_mean",
     "answered_ratio",
     "blank_questions_ratio",
@@ -38,6 +39,9 @@ pub const METRICS: [&str; 50] = [
     "groups_refilled",
     "groups_used",
     "groups_zero_variance",
+    "held_out_loss",
+    "held_out_loss_before",
+    "held_out_rows",
     "kl",
     "kl_loss",
     "learning_rate",

@@ -117,7 +117,9 @@ pub async fn adopt_unfinished_run(
                     and answers"
         .to_owned();
     let mut writes = vec![mark_release()];
-    if hashes.iter().any(|(key, hash)| history.meta.get(*key).is_some_and(|then| then != hash)) {
+    let has_other_data = hashes.iter().any(|(key, hash)| history.meta.get(*key).is_some_and(|then| then != hash));
+    // Earlier releases did not take the tokens of a response from the chat template.
+    if has_other_data || inputs.config.learns_responses() {
         check_teacher_rows(dir.path(), &history, inputs)?;
         let checkpoint = history.checkpoints().first().map_or(0, |row| row.steps);
         note += &format!("; its data reads differently now, so it returns to step {checkpoint}");

@@ -118,6 +118,9 @@ pub(super) const YOUNGER: &[&[Younger]] = &[
     &[("rollout.label_reward", "'answer'")],
     &[("eval.rewards", "false")],
     &[("learner.hash_in_pieces", "false")],
+    &[("data.all_turns", "false")],
+    &[("eval.loss", "false")],
+    &[("rollout.completion_form", "'auto'")],
 ];
 
 /// Every younger key with its legacy value.

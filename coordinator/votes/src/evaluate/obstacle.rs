@@ -28,16 +28,15 @@ pub enum Obstacle {
 impl Obstacle {
     /// The first that applies. With `reads_answers`, the test is judged by the answers that Quorum reads.
     pub(super) fn find(start: &Evaluation, trained: &Evaluation, reads_answers: bool) -> Option<Self> {
-        let find_larger =
-            |measure: Measure| average(&start.measure_all(measure)).max(average(&trained.measure_all(measure)));
-        let cut_off = find_larger(|question| question.greedy_truncated).max(find_larger(|question| question.truncated));
+        let find_share = |measure: Measure| average(&trained.measure_all(measure));
+        let cut_off = find_share(|question| question.greedy_truncated).max(find_share(|question| question.truncated));
         if cut_off >= OFTEN_CUT {
             return Some(Self::CutOff { share: cut_off });
         }
         if !reads_answers {
             return None;
         }
-        let unanswered = find_larger(|question| Some(f64::from(question.answer_words.is_none())));
+        let unanswered = find_share(|question| Some(f64::from(question.answer_words.is_none())));
         if unanswered >= MOSTLY {
             return Some(Self::NoAnswer { share: unanswered });
         }

@@ -87,12 +87,12 @@ impl RunInputs {
         let name_blob =
             |hash: &String| self.blobs.get(hash).map_or_else(|| hash.clone(), |image| self.name_blob(image));
         let prompt = v1::PromptSpec {
-            rotated_texts: Vec::new(),
             row: n,
             text: row.question.clone(),
             system: row.system.clone(),
             prefill: row.prefill.clone(),
             images: row.images.iter().map(name_blob).collect(),
+            ..Default::default()
         };
         let group = v1::GroupMsg::try_from(&group).map_err(NoSuchTask::new)?;
         Ok(v1::BatchItem { prompt: Some(prompt), group: Some(group) })

@@ -58,8 +58,11 @@ pub struct DataSection {
     pub image_column: String,
     /// Column with the label, if any.
     pub answer_column: String,
-    /// Column with a worked response, for `objective.kind = "sft"`.
+    /// Column with the response that SFT learns.
     pub response_column: String,
+    /// SFT learns every response of a chat, as with `--recipe sft`. Otherwise it learns only the first, and
+    /// `response_column` replaces that.
+    pub all_turns: bool,
     /// Column with a name for each record.
     pub id_column: String,
     /// Where images go in the prompt.
@@ -170,6 +173,7 @@ impl Default for DataSection {
                 .into(),
             answer_column: "answer|ground_truth|reward_model.ground_truth|none".into(),
             response_column: "response|solution|none".into(),
+            all_turns: false,
             id_column: "id|pid|none".into(),
             image_placement: ImagePlacement::FirstIfNone,
             template: "{question}".into(),

@@ -12,7 +12,7 @@ pub enum ObjectiveKind {
     /// Clipped group-relative policy optimisation.
     #[default]
     Grpo,
-    /// Supervised fine-tuning on `data.response_column`; needs no rollout worker.
+    /// Supervised fine-tuning (SFT) on the data's responses. `--recipe sft` chooses the settings for it.
     Sft,
     /// Self-training on the majority responses of `[teacher]`, from augmented images.
     Imitation,

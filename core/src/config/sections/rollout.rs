@@ -18,6 +18,19 @@ pub enum GroundTruth {
     None,
 }
 
+/// What a reward function with TRL's signature gets as each prompt and completion.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CompletionForm {
+    /// The form of the data's column `prompt`. Without that column, a string of which `[0]["content"]` works too.
+    #[default]
+    Auto,
+    /// A string.
+    Text,
+    /// A list of messages.
+    Messages,
+}
+
 /// `[rollout]`: prompts and samples of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -60,6 +73,8 @@ pub struct RolloutSection {
     pub reward_kwargs: String,
     /// What those functions get as the ground truth.
     pub ground_truth: GroundTruth,
+    /// What those with TRL's signature get as each prompt and completion.
+    pub completion_form: CompletionForm,
     /// Shell command for `rollout.reward = "command"`.
     /// It reads one JSON line per group and replies `{"rewards": [...]}` (docs/training/rewards.md).
     pub reward_command: String,
@@ -97,6 +112,7 @@ impl Default for RolloutSection {
             label_reward: crate::reward::LabelReward::Answer,
             reward_functions: Vec::new(),
             reward_kwargs: String::new(),
+            completion_form: CompletionForm::Auto,
             ground_truth: GroundTruth::Label,
             reward_command: String::new(),
             reward_seconds: 30.0,
@@ -176,6 +192,9 @@ pub struct EvalSection {
     /// In a run with reward functions, score the held-out responses with them too. Unless `rollout.ground_truth` is
     /// "majority", that score decides the outcome and the best step.
     pub rewards: bool,
+    /// In SFT, measure the loss on held-out responses before the first step, after the last and every `eval.every`
+    /// steps. They are those of `data.test`. If it has none, one training row in 20 is held out, and at most 200.
+    pub loss: bool,
 }
 
 impl Default for EvalSection {
@@ -190,6 +209,7 @@ impl Default for EvalSection {
             max_new_tokens: 0,
             scores: false,
             rewards: true,
+            loss: false,
         }
     }
 }

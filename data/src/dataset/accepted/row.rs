@@ -32,6 +32,8 @@ pub(super) struct RowTexts {
     answer: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     response: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    later_turns: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     system: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -64,8 +66,9 @@ struct PageEntry {
 
 impl RowTexts {
     pub fn new(record: &Record) -> Self {
-        let Record { id, question, answer, response, system, choices, prefill, data_source, .. } = record.clone();
-        Self { id, question, answer, response, system, choices, prefill, data_source }
+        let Record { id, question, answer, response, later_turns, system, choices, prefill, data_source, .. } =
+            record.clone();
+        Self { id, question, answer, response, later_turns, system, choices, prefill, data_source }
     }
 }
 
@@ -81,7 +84,8 @@ impl StoredRow {
     }
 
     pub fn into_record(self, finder: &Arc<ImageFinder>) -> Record {
-        let RowTexts { id, question, answer, response, system, choices, prefill, data_source } = self.texts;
+        let RowTexts { id, question, answer, response, later_turns, system, choices, prefill, data_source } =
+            self.texts;
         let images = self.images.into_iter().map(|image| image.into_image(&self.file, finder)).collect();
         let answer = self.audit_label.or(answer);
         Record {
@@ -91,6 +95,7 @@ impl StoredRow {
             images,
             answer,
             response,
+            later_turns,
             system,
             choices,
             prefill,

@@ -44,14 +44,7 @@ pub fn config() -> RunConfig {
 /// A prompt with one image.
 pub fn prompt(row: u64, image: &[u8]) -> v1::PromptSpec {
     let text = format!("<image>What is number {row}?");
-    v1::PromptSpec {
-        prefill: None,
-        rotated_texts: Vec::new(),
-        row,
-        text,
-        system: None,
-        images: vec![blake3::hash(image).to_hex().to_string()],
-    }
+    v1::PromptSpec { row, text, images: vec![blake3::hash(image).to_hex().to_string()], ..Default::default() }
 }
 
 /// A lease of a whole group on a prompt.

@@ -18,7 +18,14 @@ fn read_replayed(project: &Project, run: &str) -> Vec<Vec<Value>> {
 #[test]
 fn a_replayed_row_trains_like_a_row_with_the_start_models_response() {
     let project = Project::new();
-    std::os::unix::fs::symlink(repository().join("assets/model"), project.at("digits")).unwrap();
+    fs::create_dir(project.at("digits")).unwrap();
+    for file in fs::read_dir(repository().join("assets/model")).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), project.at("digits").join(file.file_name())).unwrap();
+    }
+    // A sampled response ends with its stop token, so the template must write nothing after that.
+    let template = project.read("digits/chat_template.json");
+    let line_end = r"<|im_end|>{% if message['role'] != 'assistant' %}{{ '\\n' }}{% endif %}";
+    fs::write(project.at("digits/chat_template.json"), template.replace(r"<|im_end|>\n", line_end)).unwrap();
     let task = json!({"image": "0.png", "question": "What is the sum?", "response": "7"});
     let mut general = json!({"image": "1.png", "question": "Which digit is larger?"});
     fs::write(project.at("task.jsonl"), task.to_string()).unwrap();

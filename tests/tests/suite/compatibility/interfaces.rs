@@ -55,6 +55,8 @@ fn keys_and_defaults_are_kept() {
         expected.extend(leaves(differences));
         // The release ran this preset by default, and the changelog says so.
         let arguments = if arguments.is_empty() { "--preset digits" } else { arguments };
+        // It also gives this recipe's new name.
+        let arguments = arguments.replace("--recipe sft", "--recipe rejection_sampling");
         let printed = stdout(coordinator(&["config", "--set=run.dir=run"]).args(arguments.split_whitespace()));
         let mut now =
             leaves(&toml::from_str(&printed.replace(&format!("\"{}/", repository().display()), "\"")).unwrap());

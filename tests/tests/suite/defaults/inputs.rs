@@ -7,7 +7,7 @@ use std::fs;
 use std::process::Command;
 
 impl Lab {
-    fn write_rows(&self, name: &str, rows: impl IntoIterator<Item = Value>) {
+    pub(super) fn write_rows(&self, name: &str, rows: impl IntoIterator<Item = Value>) {
         fs::write(self.at(name), String::from_iter(rows.into_iter().map(|row| format!("{row}\n")))).unwrap();
     }
 

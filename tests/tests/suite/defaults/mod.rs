@@ -7,6 +7,7 @@ mod harm;
 mod inputs;
 mod outcomes;
 mod second_run;
+mod sft;
 mod stopping;
 
 use quorum_tests::{coordinator, report, small};

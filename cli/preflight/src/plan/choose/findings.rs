@@ -2,14 +2,9 @@
 
 use super::prompt::{REASONING, choose_instruction};
 use super::situation::Situation;
+use crate::prepare::answering::Answering;
 use quorum_votes::evaluate::Gain;
 
-/// Responses of this many words are reasoning, and no short answers.
-const REASONING_WORDS: f64 = 30.0;
-/// The same in a script without spaces.
-const REASONING_TOKENS: f64 = 90.0;
-/// A model usually boxes its answer if this share of its responses has a box.
-const USUALLY: f64 = 0.6;
 /// A smaller image may cost this share of the agreement with the samples for a larger one.
 const TOLERATED_LOSS: f64 = 0.15;
 
@@ -22,6 +17,12 @@ pub struct TrialFindings {
     pub vote: Option<VoteTrial>,
 }
 
+impl Answering {
+    pub(crate) fn reasons(&self) -> bool {
+        self.is_long() || (self.suffix == REASONING && self.boxes())
+    }
+}
+
 impl TrialFindings {
     /// Whether the responses are reasoning. Before the trial, that is assumed if the prompt allows it.
     pub fn reasons(&self, situation: &Situation) -> bool {
@@ -30,73 +31,6 @@ impl TrialFindings {
             Some(answering) => answering.reasons(),
             None => config.data.schema.is_empty() && !config.vote.extract.whole,
         }
-    }
-}
-
-/// How the model answers greedily with one suffix.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Answering {
-    /// As `data.suffix` takes it.
-    pub suffix: String,
-    /// The share of the responses that end in a box, or that the trial's limit cut off in a thought.
-    pub boxed: f64,
-    /// The mean length of a response.
-    pub words: f64,
-    pub tokens: f64,
-    /// The length of the longest response.
-    pub most_tokens: u64,
-    /// The mean share of the other instructions that lead to the same answer.
-    pub agreement: f64,
-    pub beside_bare: BesideBare,
-    /// Whether each labelled row is right. Only in a run that trains on labels.
-    pub grades: Vec<bool>,
-}
-
-/// What an instruction does to the answers to the bare question, counted in rows.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct BesideBare {
-    /// A short answer stands where there was a sentence, or more words around it.
-    pub shortened: usize,
-    /// A short answer has stayed.
-    pub kept: usize,
-    /// A short answer has become another, or is gone.
-    pub overturned: usize,
-}
-
-impl BesideBare {
-    /// Without labels, only shorter answers speak for an instruction. Each answer that it overturns may be a loss.
-    /// Any other wording overturns a few that the model is unsure of, but one that confuses the model keeps few.
-    pub(super) fn is_clear_help(self) -> bool {
-        let Self { shortened, kept, overturned } = self;
-        // Where nearly all answers are sentences, a single short one shows nothing.
-        let shortens_most = shortened >= 2 * overturned && kept + 1 >= overturned;
-        let keeps_most = kept >= 2 * overturned && 2 * shortened >= overturned;
-        shortened >= 2 && (shortens_most || keeps_most)
-    }
-}
-
-impl Answering {
-    pub(super) fn count_right(&self) -> usize {
-        self.grades.iter().filter(|&&is_right| is_right).count()
-    }
-
-    /// Whether it is right on more rows than `other`, by two standard errors of a sign test.
-    pub(super) fn is_clearly_better(&self, other: &Self) -> bool {
-        let differing = self.grades.iter().zip(&other.grades).filter(|(own, other)| own != other).count();
-        let lead = self.count_right().saturating_sub(other.count_right());
-        lead > 0 && lead * lead >= 4 * differing
-    }
-
-    pub fn boxes(&self) -> bool {
-        self.boxed >= USUALLY
-    }
-
-    pub fn is_long(&self) -> bool {
-        self.words >= REASONING_WORDS || self.tokens >= REASONING_TOKENS
-    }
-
-    pub(super) fn reasons(&self) -> bool {
-        self.is_long() || (self.suffix == REASONING && self.boxes())
     }
 }
 

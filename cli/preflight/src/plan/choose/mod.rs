@@ -7,7 +7,8 @@ mod situation;
 #[cfg(test)]
 mod tests;
 
-pub use findings::{Answering, BesideBare, ImageSize, SizeComparison, TrialFindings, VoteTrial};
+pub use crate::prepare::answering::{Answering, BesideBare};
+pub use findings::{ImageSize, SizeComparison, TrialFindings, VoteTrial};
 pub use prompt::{BRIEF_INSTRUCTIONS, LETTER_INSTRUCTION, REASONING, choose_instruction, keeps_boxes};
 pub use situation::{Place, Scope, Situation, Survey, count_parameters};
 
@@ -21,6 +22,10 @@ const TUNED_RATE: f64 = 2e-4;
 /// From this size on, the rate is one that other trainers use for GRPO with LoRA.
 const LARGE_SIZE: f64 = 3e9;
 const LARGE_RATE: f64 = 1e-5;
+/// What TRL advises for SFT with LoRA.
+const LARGE_SFT_RATE: f64 = 1e-4;
+/// With the default targets, these adapt every projection of the decoder.
+const SFT_ADAPTERS: &str = "train.lora.rank=16";
 /// A smaller model is tiny: it gains nothing from 8 bits or from GPUs, and takes the rate of the bundled digits.
 const TINY_SIZE: u64 = 50_000_000;
 const TINY_RATE: &str = "5e-4";
@@ -57,6 +62,11 @@ pub fn choose(situation: &Situation, findings: &TrialFindings) -> Vec<Decision> 
             chooser.choose_vote(trial, reasons);
         }
     }
+    if situation.scope == Scope::Sft {
+        chooser.choose_machine(true);
+        chooser.choose_images(findings);
+        chooser.choose_rate();
+    }
     if situation.scope != Scope::Nothing {
         chooser.choose_rotation();
     }
@@ -67,10 +77,10 @@ pub fn choose(situation: &Situation, findings: &TrialFindings) -> Vec<Decision> 
 }
 
 /// Falls as a power of the model's size between the two known rates, and has one significant digit.
-fn scale_rate(parameters: u64) -> String {
+fn scale_rate(parameters: u64, large_rate: f64) -> String {
     let size = if parameters == 0 { LARGE_SIZE } else { parameters as f64 };
     let progress = ((size / TUNED_SIZE).ln() / (LARGE_SIZE / TUNED_SIZE).ln()).clamp(0.0, 1.0);
-    format!("{:.0e}", TUNED_RATE * (LARGE_RATE / TUNED_RATE).powf(progress))
+    format!("{:.0e}", TUNED_RATE * (large_rate / TUNED_RATE).powf(progress))
 }
 
 fn to_strings(settings: &[&str]) -> Vec<String> {
@@ -101,25 +111,29 @@ impl Chooser<'_> {
     fn choose_machine(&mut self, reasons: bool) {
         let situation = self.situation;
         let has_adapters = self.config.train.lora.rank > 0;
+        let is_sft = situation.scope == Scope::Sft;
+        let full = if is_sft { "all weights" } else { "the paper's settings" };
         if !has_adapters && (situation.is_given("train.lora.rank") || situation.is_given("train.freeze")) {
-            let reason = "the paper's settings, because your settings train the model's own weights";
-            return self.add(Topic::Machine, reason.into(), Vec::new());
+            let reason = format!("{full}, because your settings train the model's own weights");
+            return self.add(Topic::Machine, reason, Vec::new());
         }
         let why = match situation.place {
-            _ if has_adapters => "your settings name adapters",
-            Place::Cpu { .. } => "the paper's settings are meant for GPUs",
-            Place::Gpus { .. } if !reasons => "the paper's settings are for a model that reasons",
-            Place::Gpus { holds_full_training: false } => "the paper's settings may not fit these GPUs",
+            _ if has_adapters => "your settings name adapters".to_owned(),
+            Place::Cpu { .. } if is_sft => "training all weights is meant for GPUs".to_owned(),
+            Place::Cpu { .. } => format!("{full} are meant for GPUs"),
+            Place::Gpus { .. } if !reasons => format!("{full} are for a model that reasons"),
+            Place::Gpus { holds_full_training: false } => format!("{full} may not fit these GPUs"),
             Place::Gpus { holds_full_training: true } => {
-                let reason = "the paper's settings, because they fit these GPUs and suit a model that reasons";
-                return self.add(Topic::Machine, reason.into(), Vec::new());
+                let suits = if is_sft { "" } else { " and suit a model that reasons" };
+                return self.add(Topic::Machine, format!("{full}, because they fit these GPUs{suits}"), Vec::new());
             }
         };
 
+        let mut settings =
+            if is_sft { to_strings(&[SFT_ADAPTERS]) } else { config::list_method_settings("mm_upt_lora") };
         // Whose vote counts, and at which rate, are decisions of their own.
-        let mut settings = config::list_method_settings("mm_upt_lora");
         settings.retain(|setting| !["rollout.reward", "teacher.samples", RATE_KEY].contains(&read_key(setting)));
-        let has_own_length = situation.is_given("run.epochs");
+        let has_own_length = is_sft || situation.is_given("run.epochs");
         let mut reason = format!("LoRA{}, because {why}", if has_own_length { "" } else { " for one epoch" });
         if let Place::Cpu { has_own_engine } = situation.place {
             if reasons {
@@ -201,8 +215,10 @@ impl Chooser<'_> {
     fn choose_rate(&mut self) {
         let parameters = self.situation.survey.parameters;
         let is_large = parameters == 0 || parameters as f64 >= LARGE_SIZE;
-        let rate = if self.situation.is_tiny() { TINY_RATE.to_owned() } else { scale_rate(parameters) };
-        let keeps_recipe = self.situation.scope != Scope::Everything && scale_rate(parameters) == scale_rate(1);
+        let large_rate = if self.situation.scope == Scope::Sft { LARGE_SFT_RATE } else { LARGE_RATE };
+        let scaled = scale_rate(parameters, large_rate);
+        let keeps_recipe = !self.situation.scope.includes_machine() && scaled == scale_rate(1, large_rate);
+        let rate = if self.situation.is_tiny() { TINY_RATE.to_owned() } else { scaled };
         if self.config.train.lora.rank == 0 || self.situation.is_given(RATE_KEY) || keeps_recipe {
             return;
         }
@@ -223,6 +239,7 @@ impl Situation {
     /// Whether Quorum is to choose whose vote rewards the responses.
     pub fn leaves_vote_open(&self) -> bool {
         let config = &self.config;
-        config.rollout.reward == RewardSource::Majority && !config.teacher.votes() && !self.is_given("teacher.samples")
+        let is_by_vote = self.scope != Scope::Sft && config.rollout.reward == RewardSource::Majority;
+        is_by_vote && !config.teacher.votes() && !self.is_given("teacher.samples")
     }
 }

@@ -1,9 +1,8 @@
 //! Chooses the instruction that follows each question, and how the answer is read from a response.
 
-use super::findings::{Answering, BesideBare, TrialFindings};
+use super::findings::TrialFindings;
 use super::situation::Situation;
-use crate::prepare::decisions::read_key;
-use quorum_core::config::SHORT_ANSWERS;
+use crate::prepare::answering::{Answering, BesideBare, choose_reading, choose_token_limit};
 
 /// The paper's instruction, as `data.suffix` takes it.
 pub const REASONING: &str = "method";
@@ -18,10 +17,7 @@ pub const LETTER_INSTRUCTION: &str = "\nAnswer with the letter.";
 
 /// Responses up to this many times as long as the shortest count as the shortest.
 const SHORTEST_FACTOR: f64 = 1.5;
-/// A limit of tokens only guards against runaway responses. A few rows cannot show the longest that is normal, so the
-/// limit is several times the trial's longest, and at least these in training and in tests.
-const LENGTH_MARGIN: u64 = 4;
-const FEWEST_TOKENS: u64 = 256;
+/// A test allows at least so many tokens, since a few rows cannot show the longest response that is normal.
 const FEWEST_TEST_TOKENS: u64 = 1024;
 
 fn find<'a>(tried: &'a [Answering], suffix: &str) -> Option<&'a Answering> {
@@ -70,20 +66,13 @@ pub(super) fn decide(situation: &Situation, findings: &TrialFindings, chosen: &A
         settings.push(format!("data.suffix={}", toml::Value::from(chosen.suffix.as_str())));
         reason = explain_instruction(findings, chosen);
     }
-    if !chosen.boxes() && !situation.has_own_reading() {
-        if chosen.is_long() {
-            settings.push("vote.extract.phrase=true".into());
-            reason += "; the model boxes no answer, so what follows \"the answer is\" is read";
-        } else {
-            let reading = SHORT_ANSWERS.iter().filter(|setting| read_key(setting).starts_with("vote."));
-            settings.extend(reading.map(|&setting| setting.to_owned()));
-            reason += "; the whole response is read as the answer";
-        }
+    if let Some(reading) = choose_reading(chosen).filter(|_| !situation.has_own_reading()) {
+        settings.extend(reading.settings);
+        reason += &format!("; {}", reading.reason);
     }
     let mut limit = u64::from(situation.config.rollout.max_new_tokens);
-    if let Some(highest) = situation.find_highest_limit().map(u64::from) {
-        let guard = FEWEST_TOKENS.max(LENGTH_MARGIN * chosen.most_tokens);
-        limit = if chosen.reasons() { highest } else { guard.min(highest) };
+    if let Some(highest) = situation.find_highest_limit() {
+        limit = if chosen.reasons() { highest.into() } else { choose_token_limit(chosen, highest) };
     }
     let is_changed = limit != u64::from(situation.config.rollout.max_new_tokens);
     settings.extend(is_changed.then(|| format!("rollout.max_new_tokens={limit}")));

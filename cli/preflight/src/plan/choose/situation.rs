@@ -20,6 +20,8 @@ const ADAPTER_RECIPES: [&str; 3] = ["mm_upt_lora", "mm_upt_views", "mm_upt_choic
 pub enum Scope {
     /// The user has named a model and data, but no method.
     Everything,
+    /// The recipe `sft`, whose data settles the prompt and needs no vote.
+    Sft,
     /// The run has one of the `ADAPTER_RECIPES`.
     RateAndOptions,
     /// The user has described a method by Quorum's own keys.
@@ -42,10 +44,16 @@ impl Scope {
         match method {
             _ if !is_complete || is_foreign || recipe.is_some() => Self::Nothing,
             Some(method) if ADAPTER_RECIPES.contains(&method) => Self::RateAndOptions,
+            Some("sft") if config.objective.kind == ObjectiveKind::Sft => Self::Sft,
             Some(_) => Self::Nothing,
             None if request.config.is_some() || has_own_method => Self::Options,
             None => Self::Everything,
         }
+    }
+
+    /// Whether Quorum chooses the devices, between adapters and all weights, and the size of the images.
+    pub fn includes_machine(self) -> bool {
+        matches!(self, Self::Everything | Self::Sft)
     }
 }
 
@@ -125,11 +133,22 @@ impl Situation {
         if scope == Scope::Nothing || (scope == Scope::Options && !may_rotate) {
             return Self { scope: Scope::Nothing, ..situation };
         }
-        match Survey::take(config, may_rotate || scope == Scope::Everything) {
+        match Survey::take(config, may_rotate || scope.includes_machine()) {
             Some(survey) => situation.survey = survey,
             None => situation.scope = Scope::Nothing,
         }
         situation
+    }
+
+    /// Whether a trial on a few rows can find anything that the run needs.
+    pub fn needs_trial(&self) -> bool {
+        let is_size_open = self.survey.has_images && !self.has_own_image_size();
+        self.config.data.schema.is_empty()
+            && (self.scope == Scope::Everything || self.scope == Scope::Sft && is_size_open)
+    }
+
+    pub fn has_own_image_size(&self) -> bool {
+        ["data.tiles", "data.max_tiles", "data.min_pixels", "data.max_pixels"].iter().any(|key| self.is_given(key))
     }
 
     pub fn is_given(&self, key: &str) -> bool {
@@ -140,6 +159,7 @@ impl Situation {
     pub fn has_own_prompt(&self) -> bool {
         let config = &self.config;
         self.is_given("data.suffix")
+            || config.learns_responses()
             || config.data.suffix != DataSection::default().suffix
             || !config.data.schema.is_empty()
             || config.vote.by_program()

@@ -112,6 +112,11 @@ fn ungated(c: &RunConfig) -> Option<String> {
             "rollout.ground_truth has no effect: it is for reward functions (--reward)",
         ),
         (
+            c.rollout.completion_form != config::CompletionForm::Auto && reward != RewardSource::Function,
+            "rollout.completion_form has no effect: it is for reward functions (--reward)",
+        ),
+        (c.eval.loss && !c.objective.kind.needs_responses(), "eval.loss has no effect: it is for --recipe sft"),
+        (
             c.rollout.refill > 0 && c.objective.skip_flat_groups,
             "rollout.refill does not replace flat groups; DAPO's dynamic sampling has no counterpart, so the batch shrinks",
         ),
@@ -125,7 +130,12 @@ fn ungated(c: &RunConfig) -> Option<String> {
 
 /// A system prompt that rows replace with their own.
 fn overruled_system(c: &RunConfig, train: &Dataset) -> Option<String> {
-    let rows = train.records().iter().filter(|record| record.system.is_some()).count();
+    let rows = train
+        .records()
+        .iter()
+        .filter_map(|record| record.system.as_ref())
+        .filter(|&own| *own != c.template.system)
+        .count();
     (rows > 0 && !c.template.system.is_empty()).then(|| {
         format!("template.system is not used for the {rows} of {} rows that have a system message", train.len())
     })

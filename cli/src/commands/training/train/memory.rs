@@ -41,7 +41,8 @@ pub(super) fn refuse_certain_shortage(
         possible => return Ok(possible),
     };
     if config.train.lora.rank == 0 {
-        message += ". Without --recipe and --config, Quorum chooses settings that fit";
+        let how = if config.learns_responses() { "With --recipe sft" } else { "Without --recipe and --config" };
+        message += &format!(". {how}, Quorum chooses settings that fit");
     }
     Err(PrepareError::Unfit(format!("{message}. To start this run anyway, add --set cluster.check_memory=false")))
 }
