@@ -211,7 +211,7 @@ impl Actor {
             for WaitingCall { outcome, reply } in waiting {
                 let _ = reply.send(Ok(make_reply(outcome, "")));
             }
-            self.observed.progress(&self.state, tokens);
+            self.observed.progress(self.epoch.now(), &self.state, tokens);
             if self.inputs.sample_only.is_some() {
                 continue;
             }

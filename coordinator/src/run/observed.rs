@@ -152,9 +152,10 @@ impl Observed {
     }
 
     /// Records a durable answer of `tokens` tokens.
-    pub(super) fn progress(&mut self, state: &RunState, tokens: u64) {
+    pub(super) fn progress(&mut self, now: Seconds, state: &RunState, tokens: u64) {
         self.tally.step.tokens += tokens;
         let (all, _, _, open) = state.counts();
+        self.tally.pace.count_answer(now, open);
         self.observer.event(&Event::Progress { done: all - open, all, tokens });
     }
 

@@ -63,6 +63,14 @@ pub(super) struct Took {
     pub(super) parts: [(&'static str, f64); 3],
 }
 
+/// A test from its first lease on. Answers from before a resume are not counted.
+#[derive(Debug)]
+struct RunningTest {
+    began: Seconds,
+    answers: u32,
+    seconds_left: Option<f64>,
+}
+
 /// The run's speed since startup.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
@@ -73,8 +81,8 @@ pub(super) struct Pace {
     /// When the teacher started answering, and its most recent time per question in seconds.
     teacher_started: Option<Seconds>,
     seconds_per_question: f64,
-    /// When the running test got its first lease, and how long the last one took.
-    test_started: Option<Seconds>,
+    test: Option<RunningTest>,
+    /// How long the last test took.
     seconds_per_test: f64,
 }
 
@@ -106,13 +114,26 @@ impl Pace {
 
     /// Records a lease of a test; the first one starts the clock.
     pub(super) fn begin_test(&mut self, now: Seconds) {
-        self.test_started.get_or_insert(now);
+        self.test.get_or_insert(RunningTest { began: now, answers: 0, seconds_left: None });
+    }
+
+    /// Records an answer, after which its phase has `open` tasks. Only those of a test count.
+    pub(super) fn count_answer(&mut self, now: Seconds, open: usize) {
+        if let Some(test) = &mut self.test {
+            test.answers += 1;
+            test.seconds_left = Some((now - test.began) / f64::from(test.answers) * open as f64);
+        }
+    }
+
+    /// Estimated seconds until the running test is over, from its first answer on.
+    pub(super) fn seconds_left_in_test(&self) -> Option<f64> {
+        self.test.as_ref()?.seconds_left
     }
 
     /// Records that any running test is over.
     pub(super) fn end_test(&mut self, now: Seconds) {
-        if let Some(began) = self.test_started.take() {
-            self.seconds_per_test = now - began;
+        if let Some(test) = self.test.take() {
+            self.seconds_per_test = now - test.began;
         }
     }
 
@@ -126,5 +147,24 @@ impl Pace {
         let tests = count_periodic_tests(terms.steps - 1) - count_periodic_tests(committed) + 1;
         let of_teachers = self.seconds_per_question * terms.questions_for_teachers(committed) as f64;
         self.smoothed * steps as f64 + of_teachers + self.seconds_per_test * tests as f64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_has_a_time_left_from_its_first_answer_to_its_end() {
+        let mut pace = Pace::default();
+        pace.count_answer(1.0, 50);
+        pace.begin_test(10.0);
+        assert_eq!(pace.seconds_left_in_test(), None);
+        pace.count_answer(13.0, 9);
+        pace.begin_test(13.0);
+        pace.count_answer(14.0, 8);
+        assert_eq!(pace.seconds_left_in_test(), Some(16.0));
+        pace.end_test(30.0);
+        assert_eq!(pace.seconds_left_in_test(), None);
     }
 }

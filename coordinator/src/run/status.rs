@@ -120,6 +120,7 @@ impl Actor {
             },
             "tasks": { "all": tasks, "pending": pending, "leased": leased, "open": open },
             "rows": { "all": tasks / tasks_per_row, "done": (tasks - open) / tasks_per_row },
+            "test_seconds_left": tally.pace.seconds_left_in_test(),
             "final_check": tally.final_check,
             "repeating": self.observed.repeating,
             "teacher": tally.teacher.to_json(),
