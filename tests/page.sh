@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The live page in a real browser during a real run, after each way that a run ends, and while one loses its learner.
+# The live page in a real browser during a real run, after each way that a run ends or goes on, for several runs, and
+# while one loses its learner.
 # Needs target/release executables, Node.js with npm, and Debian's chromium.
 # tests/page.sh [SHOTS_DIR]
 set -euo pipefail
@@ -14,7 +15,7 @@ pids=()
 stop() { [ ${#pids[@]} = 0 ] || kill "${pids[@]}" 2>/dev/null || true; wait 2>/dev/null; pids=(); }
 trap 'stop; rm -rf "$dir"' EXIT
 
-mkdir -p target/page && cp tests/page/{package.json,browser.mjs,page.mjs,fleet.mjs,endings.mjs} target/page/
+mkdir -p target/page && cp tests/page/{package.json,browser.mjs,contrast.mjs,dashboard.mjs,page.mjs,fleet.mjs,endings.mjs,states.mjs,several.mjs} target/page/
 (cd target/page && npm install --no-audit --no-fund --silent)
 
 # start NAME FLAG...: starts a coordinator with the run directory $dir/NAME, and waits until it listens.
@@ -33,7 +34,9 @@ start run --preset digits-grpo --workers 2 --set rollout.prompts_per_step=16 --s
 node target/page/page.mjs "http://$(endpoint run http)/" "${1:-}" || { tail -20 "$dir/out"; exit 1; }
 stop
 
-QUORUM_BIN=$bin node target/page/endings.mjs "$dir" "${1:-}"
+for test in endings states several; do
+  QUORUM_BIN=$bin timeout 1200 node "target/page/$test.mjs" "$dir" "${1:-}"
+done
 
 # The members are started here, because a coordinator would replace a silent process of its own.
 start fleet --config tests/configs/small.toml --workers 0 --set sentinel.on_trip=note

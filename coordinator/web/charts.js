@@ -15,6 +15,13 @@ Q.h = (tag, attributes, ...children) => {
   return element;
 };
 
+// Replaces the children of `box` only if they differ, so that selected text stays selected.
+Q.fill = (box, ...children) => {
+  const filled = box.cloneNode(false);
+  filled.append(...children);
+  if (!filled.isEqualNode(box)) box.replaceChildren(...filled.childNodes);
+};
+
 // Fills a pair of buttons that turn the pages of a list. `turnTo` gets the offset of the wanted page.
 Q.showPager = (pager, { offset, size, matching }, turnTo) => {
   const [previous, place, next] = pager.children;
@@ -26,16 +33,23 @@ Q.showPager = (pager, { offset, size, matching }, turnTo) => {
   next.onclick = () => turnTo(offset + size);
 };
 
+// Like `toFixed`, but an exact tie goes to the even digit, as in the texts that the server writes.
+Q.round = (value, digits) => {
+  const FURTHER = 40;
+  const exact = value.toFixed(digits + FURTHER);
+  const cut = exact.slice(0, -FURTHER).replace(/\.$/, '');
+  return /^50*$/.test(exact.slice(-FURTHER)) && /[02468]$/.test(cut) ? cut : value.toFixed(digits);
+};
 Q.number = (v) => {
   if (v === null || v === undefined || !Number.isFinite(v)) return '–';
   const a = Math.abs(v);
   if (a >= 10000) return Math.round(v / 100) / 10 + 'k';
-  if (a >= 100) return v.toFixed(0);
-  if (a >= 10) return v.toFixed(1);
-  if (a >= 0.01 || a === 0) return v.toFixed(a === 0 ? 0 : 3);
+  if (a >= 100) return Q.round(v, 0);
+  if (a >= 10) return Q.round(v, 1);
+  if (a >= 0.01 || a === 0) return Q.round(v, a === 0 ? 0 : 3);
   return v.toExponential(1);
 };
-Q.percent = (v) => (v === null || v === undefined ? '–' : (100 * v).toFixed(1) + '\u00a0%');
+Q.percent = (v, digits = 1) => (v === null || v === undefined ? '–' : Q.round(100 * v, digits) + '\u00a0%');
 Q.time = (s) => {
   if (!Number.isFinite(s)) return '–';
   s = Math.max(0, Math.round(s));
@@ -73,29 +87,31 @@ Q.keys = ['reward_mean', 'distinct_answers_mean', 'agreement_mean', 'answered_ra
   'votes_zero_variance', 'votes_no_majority', 'votes_below_threshold', 'votes_above_band', 'votes_tie', 'grad_norm', 'tokens_per_second',
   'learner_tokens_per_second', 'step_seconds', 'sample_seconds', 'wait_seconds', 'train_seconds', 'run_seconds', 'loss', 'policy_loss', 'kl_loss',
   'learning_rate', 'clip_high', 'clip_low', 'truncated_ratio', 'common_answer_ratio', 'samples', 'agreement_by_field', 'reward_by_part',
-  'pseudo_label_accuracy', 'response_accuracy'];
+  'pseudo_label_accuracy', 'response_accuracy', 'held_out_loss'];
 // A series that is a prefix stands for a column for each field of a schema, or for each part of a reward.
 const family = (run, prefix) => Object.keys(run.columns).filter((key) => key.startsWith(prefix)).map((key) => [key, key.slice(prefix.length)]);
 const isEvaluated = (series) => ['evaluations', 'rewards', 'sets', 'drift'].includes(series);
 // The charts that are hidden in a run that has nothing for them.
-const OPTIONAL = ['Drift', 'Reward by part', 'Accuracy on the training questions', 'Agreement by field', 'Held-out accuracy by set'];
+const OPTIONAL = ['Drift', 'Reward by part', 'Accuracy on the training questions', 'Agreement by field', 'Held-out reward', 'Held-out accuracy by set'];
 // What a run without rollouts shows of them.
 const WITHOUT_ROLLOUTS = ['Drift', 'Held-out accuracy', 'Held-out accuracy by set', 'Loss', 'Learning rate', 'Gradient norm', 'Step time'];
 const OF_VOTES = ['Reward', 'Accuracy on the training questions', 'Vote agreement', 'Agreement by field'];
 const ONLY_OF_ROLLOUTS = ['policy_loss', 'kl_loss', 'sample_seconds', 'wait_seconds', 'train_seconds'];
 
 // The runs shown, the first of them the page's own; `path` leads to its part of the API.
-Q.runs = [{ name: '', path: '', columns: { step: [] }, evaluations: {} }];
+Q.makeRun = (path) => ({ name: '', path, columns: { step: [] }, evaluations: {}, rewinds: 0 });
+Q.runs = [Q.makeRun('')];
 Q.columns = Q.runs[0].columns;
 // How the curves are looked at.
 const view = { smooth: 0, time: false, zoom: null };
 
-// Adds an answer of /api/v1/steps to a run.
-Q.add = (answer, run = Q.runs[0]) => {
+// Adds the steps in an answer of /api/v1/steps that a run does not have yet.
+function addSteps(run, answer) {
   const c = run.columns, had = c.step.length, more = answer.columns;
+  const known = more.step.filter((step) => step <= had).length;
   for (const key of new Set([...Object.keys(c), ...Object.keys(more)])) {
     const column = c[key] || (c[key] = new Array(had).fill(null));
-    for (let i = 0; i < answer.count; i++) column.push(more[key] ? more[key][i] : null);
+    for (let i = known; i < answer.count; i++) column.push(more[key] ? more[key][i] : null);
   }
   const n = c.step.length;
   const dropped = ['votes_no_majority', 'votes_below_threshold', 'votes_above_band', 'votes_tie'];
@@ -110,10 +126,58 @@ Q.add = (answer, run = Q.runs[0]) => {
     c.share_zero_variance[i] = all ? flat / all : null;
     c.share_dropped[i] = all ? lost / all : null;
   }
+}
+
+// All figures of a step, as text. Its timings tell it from a step of the same number that was trained again.
+const identifyStep = ({ columns }, index) => JSON.stringify(Object.entries(columns).map(([key, column]) => [key, column.at(index) ?? null]).filter(([, value]) => value !== null));
+
+// Fetches a run's new steps, and its last known one again. If that is gone or differs, the run was rewound.
+async function loadSteps(run) {
+  const fetchFrom = (step) => Q.api(run.path + 'steps?from=' + step + '&keys=' + Q.keys.join(','));
+  const had = run.columns.step.length;
+  let answer = await fetchFrom(Math.max(had, 1));
+  const isRewound = had > 0 && identifyStep(answer, 0) !== run.newestStep;
+  if (isRewound) {
+    answer = await fetchFrom(1);
+    for (const key of Object.keys(run.columns)) delete run.columns[key];
+    run.columns.step = [];
+    run.rewoundFrom = had;
+    run.rewinds++;
+  }
+  addSteps(run, answer);
+  run.newestStep = identifyStep(answer, -1);
+  return isRewound;
+}
+
+// Whether data has been loaded that the charts do not show yet.
+let isUndrawn = false;
+
+// Brings a run's curves and its listed groups up to its `overview`.
+Q.loadCurves = async (run, overview) => {
+  const progress = [overview.committed, overview.weights_sha256, overview.status?.epoch, overview.status?.rewinds].join();
+  const hasMoved = progress !== run.progress;
+  const isRewound = hasMoved && await loadSteps(run);
+  run.progress = progress;
+  const evaluations = overview.evaluations || {};
+  isUndrawn ||= hasMoved || JSON.stringify([evaluations, overview.drift_checks]) !== JSON.stringify([run.evaluations, run.driftChecks]);
+  run.evaluations = evaluations;
+  run.driftChecks = overview.drift_checks;
+  if (hasMoved) await Q.refreshGroups(run.path, isRewound);
+};
+
+Q.drawLoaded = () => {
+  if (isUndrawn) Q.curves();
+  isUndrawn = false;
 };
 
 const ink = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-const colour = (i) => ink('--c' + ((i % 6) + 1));
+const COLOURS = 6;
+const colour = (i) => ink('--c' + ((i % COLOURS) + 1));
+// Each colour is used twice, the second time for a dashed line.
+Q.MOST_CURVES = 2 * COLOURS;
+const isDashed = (i) => i >= COLOURS;
+// An entry of a legend, with the colour of curve `i`.
+Q.makeKey = (i, text, title) => Q.h('i', { class: isDashed(i) ? 'dashed' : null, title, style: { '--k': 'var(--c' + ((i % COLOURS) + 1) + ')' } }, text);
 
 // Weighted mean of a value and those before it, corrected for the start; weights fall by `view.smooth` a step.
 function smooth(column) {
@@ -180,14 +244,23 @@ function data(series) {
 
 const drawn = [];
 
-function legend(card, values, lines, at) {
-  card.querySelector('.legend').replaceChildren(...lines.flatMap((line, i) => {
-    if (line.faint) return [];
-    const column = values[i + 1];
-    let j = at === null || at === undefined ? column.length - 1 : at;
-    // Where runs are joined, a shorter one has nothing at the end.
-    while ((at === null || Q.runs.length > 1) && j > 0 && (column[j] === null || column[j] === undefined)) j--;
-    return [Q.h('i', { style: { '--k': colour(line.k) } }, line.label + ' ' + Q.number(column[j]))];
+// The names of runs often differ only at their ends.
+Q.shortenName = (name) => (name.length > 24 ? name.slice(0, 9) + '…' + name.slice(-14) : name);
+
+// A curve's value at the cursor. Without a cursor, its newest value, and where that is if later steps have none.
+function describeValue(x, column, cursor) {
+  // Where runs are joined, a run is `undefined` at the places of the others, and null where it has no value.
+  const place = column.findLastIndex((value, i) => value !== undefined && (cursor === null || i <= cursor));
+  const older = cursor === null && column[place] === null ? column.findLastIndex(Number.isFinite) : -1;
+  if (older < 0) return Q.number(column[place]);
+  return Q.number(column[older]) + ' at ' + (view.time ? Q.time(x[older]) : 'step ' + x[older]);
+}
+
+function legend(card, values, lines, cursor) {
+  card.querySelector('.legend').replaceChildren(...lines.flatMap(({ label, k, faint }, i) => {
+    if (faint) return [];
+    const name = Q.runs.length > 1 ? Q.shortenName(label) : label;
+    return [Q.makeKey(k, name + ' ' + describeValue(values[0], values[i + 1], cursor), label)];
   }));
 }
 
@@ -221,7 +294,7 @@ function draw(card, series, scale, hint) {
     axes: [
       { ...axis, size: 26, space: 60, ...(view.time ? { incrs: [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 21600, 43200, 86400, 172800, 864000], values: (_, ticks) => ticks.map((t) => (longest() > 7200 ? Q.number(t / 3600) + ' h' : longest() > 180 ? Q.number(t / 60) + ' min' : t + ' s').replace(/\.0+ /, ' ')) } : { incrs: [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10000] }) },
       { ...axis, size: 44, space: 34, values: (_, ticks) => short(ticks) }],
-    series: [{}, ...lines.map((line) => ({ label: line.label, stroke: colour(line.k) + (line.faint ? '45' : ''), width: line.faint ? 1 : 1.6, spanGaps: true, points: { show: few && !line.faint, size: 4, fill: colour(line.k) } }))],
+    series: [{}, ...lines.map((line) => ({ label: line.label, stroke: colour(line.k) + (line.faint ? '45' : ''), width: line.faint ? 1 : 1.6, dash: isDashed(line.k) ? [6, 4] : [], spanGaps: true, points: { show: few && !line.faint, size: 4, fill: colour(line.k) } }))],
     hooks: {
       setCursor: [(u) => legend(card, u.data, lines, u.cursor.idx === undefined ? null : u.cursor.idx)],
       setSelect: [(u) => {
@@ -254,14 +327,15 @@ Q.curves = (again) => {
     root.children[i].hidden = isOff || isEmpty || !applies;
     if (root.children[i].hidden) return;
     const [values, lines] = data(series), plot = drawn[i];
-    if (!again && plot && plot.series.length === lines.length + 1 && (values[0].length < 60) === plot.few) {
+    const shape = JSON.stringify([lines, values[0].length < 60]);
+    if (!again && plot?.shape === shape) {
       plot.setData(values);
       if (plot.cursor.idx === undefined || plot.cursor.idx === null) legend(root.children[i], values, lines, null);
       return;
     }
     if (plot) plot.destroy();
     drawn[i] = draw(root.children[i], series, scale, hint);
-    if (drawn[i]) drawn[i].few = values[0].length < 60;
+    if (drawn[i]) drawn[i].shape = shape;
   });
 };
 

@@ -19,14 +19,19 @@
   const form = $('filters');
   // Step and slot of the group that is open.
   let open = null;
-  const path = () => (Q.runs[Number(form.elements.run.value) || 0] || Q.runs[0]).path;
+  const path = () => Q.findRunPath(Number(form.elements.run.value));
+  // The chosen run's name, where there are several.
+  const nameRun = () => (form.elements.run.length > 1 ? form.elements.run.selectedOptions[0].textContent + ' · ' : '');
+  const listRequests = Q.orderRequests();
+  const groupRequests = Q.orderRequests();
+  const invitation = $('detail').firstElementChild;
 
   const item = (g) => h('button', { class: 'group', type: 'button', 'data-at': g.step + '/' + g.slot, onclick: () => Q.open(g.step, g.slot) },
     ...(Q.samples ? voted(g) : labelled(g)));
   const labelled = (g) => [h('div', { class: 'top' }, h('span', null, 'step ' + g.step), h('span', null, g.name || 'row ' + g.row), judged(g.right)),
     h('div', { class: 'q' }, h('strong', null, g.majority === null ? 'not trained on' : g.majority), ' ', h('span', { class: 'quiet' }, plain(g.question)))];
-  const voted = (g) => [h('div', { class: 'top' }, h('span', null, 'step ' + g.step), chip(g.outcome), h('span', null, Math.round(100 * g.agreement) + ' % agree'), g.majority === null ? null : judged(g.right),
-      g.missing ? h('span', null, g.missing + ' missing') : null, g.change !== null ? h('span', null, Math.round(100 * g.change) + ' % moved') : null),
+  const voted = (g) => [h('div', { class: 'top' }, h('span', null, 'step ' + g.step), chip(g.outcome), h('span', null, Q.percent(g.agreement, 0) + ' agree'), g.majority === null ? null : judged(g.right),
+      g.missing ? h('span', null, g.missing + ' missing') : null, g.change !== null ? h('span', null, Q.percent(g.change, 0) + ' moved') : null),
     h('div', { class: 'q' }, plain(g.question)), bar(g)];
 
   // The address names run, filters and group; what is at its default is left out.
@@ -40,17 +45,31 @@
   // Sets the filters from the address; says which group it names.
   Q.restore = () => {
     const state = new URLSearchParams(location.hash.slice(1));
-    for (const name of ['run', 'preset', 'step', 'text']) form.elements[name].value = state.get(name) || (name === 'run' ? '0' : '');
+    for (const name of ['run', 'preset', 'step', 'text']) form.elements[name].value = state.get(name) ?? '';
+    if (form.elements.run.selectedIndex < 0) form.elements.run.selectedIndex = 0;
     const at = /^(\d+)\/(\d+)$/.exec(state.get('group') || '');
     return at ? [Number(at[1]), Number(at[2])] : null;
   };
 
   const PAGE = 100;
-  let shownOffset = 0;
+  // Null until the list has been asked for.
+  let shownOffset = null;
   // Whether the list is the beginning of the newest groups, which a live run keeps up to date.
-  Q.isListCurrent = () => !shownOffset && !form.elements.preset.value && !form.elements.text.value && $('list').scrollTop === 0;
+  const isListCurrent = () => !shownOffset && !form.elements.preset.value && !form.elements.text.value && $('list').scrollTop === 0;
+
+  // Takes note that the run at `changedPath` has other steps now. After a rewind, the open group may be gone.
+  Q.refreshGroups = async (changedPath, isRewound) => {
+    if (shownOffset === null || changedPath !== path()) return;
+    if (isRewound) {
+      closeGroup();
+      address();
+    }
+    if (isRewound || isListCurrent()) await Q.list();
+  };
 
   Q.list = async (offset = 0) => {
+    const isNewest = listRequests.begin();
+    shownOffset ??= 0;
     const query = new URLSearchParams(form.elements.preset.value);
     for (const name of ['step', 'text']) if (form.elements[name].value) query.set(name, form.elements[name].value);
     if (offset) query.set('offset', offset);
@@ -61,6 +80,7 @@
     }
     try {
       const answer = await Q.api(path() + 'groups' + (query.size ? '?' + query : ''));
+      if (!isNewest()) return;
       const range = answer.from >= answer.to ? 'step ' + answer.to : 'steps ' + answer.from + '–' + answer.to;
       found.textContent = answer.matching + ' of ' + answer.searched + (Q.samples ? ' groups in ' : ' rows in ') + range
         + (answer.whole ? '' : '; older steps were not searched: enter a step to see them')
@@ -72,7 +92,9 @@
       shownOffset = offset;
       Q.showPager($('group-pager'), { offset, size: PAGE, matching: answer.matching }, Q.list);
       mark();
-    } catch (error) { found.textContent = String(error.message || error); }
+    } catch (error) {
+      if (isNewest()) found.textContent = error.message;
+    }
   };
 
   const mark = () => document.querySelectorAll('#list .group').forEach((b) => b.setAttribute('aria-current', b.dataset.at === open));
@@ -87,10 +109,10 @@
 
   const fieldVote = (f) => [h('h3', null, f.name + ' ', h('span', { class: 'quiet' }, Q.percent(f.agreement) + (f.majority === null ? ', not trained on' : ''))), votes(f)];
 
-  const taught = (t) => h('p', null, 'Teacher: ' + (t.answer === null ? 'no answer' : t.answer) + ', ' + Math.round(100 * t.agreement) + ' % of its answers; '
+  const taught = (t) => h('p', null, 'Teacher: ' + (t.answer === null ? 'no answer' : t.answer) + ', ' + Q.percent(t.agreement, 0) + ' of its answers; '
     + (!t.has_winner ? 'too few for a pseudo-label, so the group is dropped ' : t.imitated ? 'the model is trained on one response that gives it ' : 'responses that agree with it are rewarded '), t.right === null ? null : judged(t.right));
 
-  const percent = (p) => (100 * p).toFixed(p < 0.0995 ? 1 : 0) + ' %';
+  const percent = (p) => Q.percent(p, p < 0.0995 ? 1 : 0);
   const table = (heads, rows) => h('div', { class: 'scroll' }, h('table', null,
     h('thead', null, h('tr', null, ...heads.map((t, i) => h('th', { class: i ? 'n' : null }, t)))),
     h('tbody', null, ...rows.map(([name, ...shares]) => h('tr', null, h('td', null, name), ...shares.map((p) => h('td', { class: 'n' }, percent(p))))))));
@@ -124,18 +146,26 @@
     return image;
   };
 
+  function closeGroup() {
+    groupRequests.dropAll();
+    open = null;
+    $('detail').replaceChildren(invitation);
+  }
+
   // Shows a group; `quietly`: nobody asked for it, so the address does not name it.
   Q.open = async (step, slot, quietly) => {
+    const isNewest = groupRequests.begin();
     open = step + '/' + slot;
     mark();
     if (!quietly) address();
     const pane = $('detail');
     try {
       const g = await Q.api(path() + 'groups/' + open);
+      if (!isNewest()) return;
       const kept = g.responses.some((r) => r.text !== null);
       const images = g.images.map((hash, i) => h('figure', null, picture(hash), g.image_names[i] ? h('figcaption', { class: 'quiet' }, g.image_names[i]) : null));
       pane.replaceChildren(...[
-        h('div', { class: 'top quiet' }, 'step ' + g.step + ' · prompt ' + g.slot + ' · row ' + g.row + (g.id ? ' · id ' + g.id : '') + (Q.samples ? ' · sampled by ' + model(g.version) : '') + (g.worker ? ' · ' + g.worker : '') + ' ', Q.samples ? chip(g.outcome) : null),
+        h('div', { class: 'top quiet' }, nameRun() + 'step ' + g.step + ' · prompt ' + g.slot + ' · row ' + g.row + (g.id ? ' · id ' + g.id : '') + (Q.samples ? ' · sampled by ' + model(g.version) : '') + (g.worker ? ' · ' + g.worker : '') + ' ', Q.samples ? chip(g.outcome) : null),
         g.system ? h('p', { class: 'question quiet' }, 'System: ' + g.system) : null,
         g.note ? notice(g.note) : h('p', { class: 'question' }, plain(g.question)),
         images.length ? h('div', { class: 'images' }, ...images) : null,
@@ -150,15 +180,26 @@
           h('tbody', null, ...g.responses.map(response)))),
         ...(Q.samples && g.visits.length > 1 ? [h('h3', null, 'This question in other steps'), h('div', { class: 'visits' }, ...g.visits.map(visit))] : [])].filter(Boolean));
       if (!quietly && matchMedia('(max-width: 760px)').matches) pane.scrollIntoView({ behavior: 'smooth' });
-    } catch (error) { pane.replaceChildren(h('p', { class: 'quiet' }, String(error.message || error))); }
+    } catch (error) {
+      if (isNewest()) pane.replaceChildren(h('p', { class: 'quiet' }, error.message));
+    }
   };
 
   let timer = null;
   form.addEventListener('input', (event) => {
     clearTimeout(timer);
-    if (event.target.name === 'run') open = null;
+    listRequests.dropAll();
+    if (event.target.name === 'run') {
+      closeGroup();
+      $('list').replaceChildren();
+    }
     timer = setTimeout(() => { address(); Q.list(); }, 200);
   });
   form.addEventListener('submit', (event) => { event.preventDefault(); Q.list(); });
-  addEventListener('hashchange', async () => { const at = Q.restore(); await Q.list(); if (at) Q.open(...at); });
+  addEventListener('hashchange', () => {
+    const at = Q.restore();
+    closeGroup();
+    Q.list();
+    if (at) Q.open(...at);
+  });
 }

@@ -13,7 +13,7 @@
       h('thead', null, cells('th', q.table[0].map(capital))), h('tbody', null, ...q.table.slice(1).map((row) => cells('td', row))))));
 
   const row = (r) => h('figure', null, r.image ? h('img', { src: Q.image(r.image, ''), alt: 'image of row ' + r.row, loading: 'lazy' }) : null,
-    h('figcaption', null, h('strong', null, r.label === null ? 'no label' : r.label), ' ' + Math.round(100 * r.confidence) + ' %',
+    h('figcaption', null, h('strong', null, r.label === null ? 'no label' : r.label), ' ' + Q.percent(r.confidence, 0),
       ...r.answers.map((answer, i) => h('div', { class: 'quiet' }, 'voter ' + (i + 1) + ': ' + (answer === null ? 'no answer' : answer))),
       h('div', { class: 'quiet' }, 'row ' + r.row + (r.field ? ', ' + r.field : ''))));
 

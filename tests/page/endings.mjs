@@ -1,51 +1,15 @@
 // The dashboard of runs that are live, finished, interrupted and killed, beside what the terminal says.
 // From the repository's root: node endings.mjs DIR [SHOTS_DIR]
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { COORDINATOR, check, inBrowser } from './browser.mjs';
+import { check } from './browser.mjs';
+import { SETTINGS, onDashboard, quorum, start } from './dashboard.mjs';
 
 const [dir, shots] = process.argv.slice(2);
-const SETTINGS = ['--config=tests/configs/small.toml', '--set=eval.questions=120', '--set=eval.samples=1', '--set=sentinel.on_trip=note'];
-const flatten = (text) => text.replace(/\s+/g, ' ');
-const quorum = (...words) => flatten(execFileSync(COORDINATOR, words, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }));
-const children = [];
-
-// Starts a command, and waits for its dashboard. `printed` resolves to its output once it has ended.
-async function start(...words) {
-  const child = spawn(COORDINATOR, words);
-  children.push(child);
-  let said = '';
-  const url = await new Promise((resolve, reject) => {
-    const listen = (text) => {
-      said += text;
-      const found = /(http:\/\/\S+\/)\s/.exec(said);
-      if (found) resolve(found[1]);
-    };
-    child.stdout.on('data', listen);
-    child.stderr.on('data', listen);
-    child.on('close', () => reject(new Error(said)));
-  });
-  return { child, url, printed: once(child, 'close').then(() => flatten(said)) };
-}
 const train = (name, ...flags) => start('train', ...SETTINGS, `--out=${dir}/runs/${name}`, ...flags);
 const view = (path) => start('view', path, '--http=127.0.0.1:0');
 
-await inBrowser(shots, async (page, complaints, shot) => {
-  page.setDefaultTimeout(120000);
-  const read = async (selector) => flatten(await page.locator(selector).first().textContent());
-  const shows = (selector, text) => page.locator(selector, { hasText: text }).first().waitFor();
+await onDashboard(shots, async ({ page, complaints, shot, read, shows, checkPhone }) => {
   const readFinding = () => page.locator('#outcome span').evaluate((span) => span.firstChild.textContent);
-
-  async function checkPhone(what) {
-    await page.setViewportSize({ width: 390, height: 844 });
-    await page.waitForTimeout(500);
-    const wide = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll('.scroll')]
-      .filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.firstElementChild.id || box.tagName));
-    check(!wide.length, `${what} needs no sideways scrolling on a phone ${wide}`);
-    await shot('phone-' + what.replaceAll(' ', '-'));
-    await page.setViewportSize({ width: 1100, height: 800 });
-  }
 
   const finished = await train('finished', '--steps=24', '--learning-rate=1e-3');
   await page.goto(finished.url);
@@ -116,11 +80,11 @@ await inBrowser(shots, async (page, complaints, shot) => {
   await shows('#run-table', 'killed');
   await shows('#change-filters', 'against finished');
   const compared = quorum('compare', `${dir}/runs/finished`, `${dir}/runs/interrupted`);
-  const [difference] = (await read('#run-table tbody tr:nth-child(2) td:nth-child(4)')).split(' on ');
+  const [difference] = /[+-][\d.]+ \[.*\]/.exec(await read('#run-table tbody tr:nth-child(2) td:nth-child(4)'));
   check(compared.includes(`the paired difference is ${difference} points`), `two runs differ as in the terminal: ${difference}`);
   check((await read('#setting-table')).includes('optim.learning_rate'), 'the settings that differ are listed');
   await shot('runs');
   await checkPhone('a folder of runs');
   await page.locator('#run-table a', { hasText: 'killed' }).click();
   await shows('#state', `quorum resume ${dir}/runs/killed`);
-}).finally(() => children.forEach((child) => child.kill('SIGKILL')));
+});

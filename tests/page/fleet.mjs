@@ -100,7 +100,7 @@ async function checkStoppedLearner(page, shot) {
 await inBrowser(shots, async (page, complaints, shot) => {
   page.setDefaultTimeout(120000);
   await page.goto(url);
-  await page.locator('#tiles', { hasText: 'left' }).waitFor();
+  await page.locator('#tiles', { hasText: /per step.*left/ }).waitFor();
   await checkMadeUpStatuses(page, shot);
   await checkStoppedLearner(page, shot);
   check(complaints.length === 0, 'the console is silent ' + complaints.join(' | '));

@@ -8,9 +8,11 @@
 //! - `/run`: `run_id`, `run_dir`, `model`, `method`, `live`, `steps`, `committed`, `outcome`, `verdict`, `halted`,
 //!   `evaluations`, `answer_sets`, `drift_checks`, `drift_advice`, `drift_caveat`, `suspect_settings`, `status`,
 //!   `extended_from`, `note`, `config_toml`, `config_digest` and `weights_sha256`.
-//! - `/runs`: The runs being compared. Further runs have the same routes under `/runs/1`, `/runs/2` and so on.
+//! - `/runs`: The runs being compared, each with the Unix time at which its files were `modified` (null if it is live).
+//!   Further runs have the same routes under `/runs/1`, `/runs/2` and so on.
 //! - `/comparison`: Those `runs` with their `outcome`, `accuracy` and difference `against_first`, and the `settings`
-//!   in which they differ. `/comparison/N/changes` is like `/changes`, from the first run's model to that of run N.
+//!   in which they differ. A difference has the `level` of an outcome. `/comparison/N/changes` is like `/changes`,
+//!   from the first run's model to that of run N.
 //! - `/steps?from=N&keys=a,b`: `from`, `count` and `columns`, named as in `metrics.jsonl` and `timing.jsonl`, to six
 //!   significant digits.
 //! - `/steps.csv`: All metrics at full precision.
@@ -20,7 +22,8 @@
 //!   question. Pruned texts are null.
 //! - `/evaluations/STEP`: The greedy responses of one evaluation, with their questions and labels.
 //! - `/changes`: The numbers of answers that were `compared`, `changed`, `fixed` and `broken` since the start model,
-//!   the `commonest` changes, and a page of the `matching` `rows`.
+//!   the `commonest` changes, and a page of the `matching` `rows`. Each of those changes counts all its `rows`, and
+//!   the ones `matching` `show`.
 //! - `/prompts/ROW`: All groups for one question, oldest first.
 //! - `/voters?offset=N`: Null without voters. Otherwise their names as `voters`, and for each of the `questions` its
 //!   `weighing`, `notes` on suspect voters and any `warning`. `differing` counts the rows on which they differ, and
@@ -86,8 +89,12 @@ type Served = Result<Json<Value>, ApiError>;
 type AllRuns = Arc<[WatchedRun]>;
 
 pub(super) async fn runs(State(all): State<AllRuns>) -> Json<Value> {
-    let name = |source: Arc<Source>| json!({ "run_id": source.run_id, "run_dir": source.run_dir });
-    Json(all.iter().map(WatchedRun::source).map(name).collect())
+    let mut listed = Vec::new();
+    for run in all.iter() {
+        let source = run.refresh().await;
+        listed.push(json!({ "run_id": source.run_id, "run_dir": source.run_dir, "modified": run.find_modified() }));
+    }
+    Json(listed.into())
 }
 
 pub(super) async fn comparison(State(all): State<AllRuns>) -> Result<Json<RunsCompared>, ApiError> {

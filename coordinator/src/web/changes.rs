@@ -20,6 +20,17 @@ pub(super) enum Show {
     All,
 }
 
+impl Show {
+    fn includes(self, effect: Effect) -> bool {
+        match self {
+            Self::Changed => effect != Effect::Same,
+            Self::Fixed => effect == Effect::Fixed,
+            Self::Broken => effect == Effect::Broken,
+            Self::All => true,
+        }
+    }
+}
+
 /// Selects the rows to list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -51,13 +62,7 @@ impl ChangeFilter {
     }
 
     fn passes(&self, pair: &AnswerPair) -> bool {
-        let is_shown = match self.show {
-            Show::Changed => pair.effect != Effect::Same,
-            Show::Fixed => pair.effect == Effect::Fixed,
-            Show::Broken => pair.effect == Effect::Broken,
-            Show::All => true,
-        };
-        is_shown && (self.pattern.is_none() || pair.pattern == self.pattern)
+        self.show.includes(pair.effect) && (self.pattern.is_none() || pair.pattern == self.pattern)
     }
 }
 
@@ -74,8 +79,20 @@ pub(super) fn make_page(set: AnswerSet, changes: &Changes, rows: &AnsweredRows, 
     let mut page = json!(changes.count());
     page["origin"] = json!(set.origin);
     page["step"] = set.step.into();
-    page["commonest"] = json!(changes.commonest);
+    page["commonest"] = list_commonest(changes, filter.show).into();
     page["matching"] = matching.len().into();
     page["rows"] = on_page.map(|pair| json!(rows.show(pair))).collect();
     page
+}
+
+/// The commonest changes, each with the number of its rows that `show` includes.
+fn list_commonest(changes: &Changes, show: Show) -> Vec<Value> {
+    let mut listed = Vec::new();
+    for (index, change) in changes.commonest.iter().enumerate() {
+        let shown = changes.pairs.iter().filter(|pair| pair.pattern == Some(index) && show.includes(pair.effect));
+        let mut fields = json!(change);
+        fields["matching"] = shown.count().into();
+        listed.push(fields);
+    }
+    listed
 }

@@ -74,6 +74,7 @@ pub fn router(first: WatchedRun, further: Vec<WatchedRun>) -> Router {
         .route("/", file!("index.html", "text/html; charset=utf-8"))
         .route("/app.css", file!("app.css", "text/css; charset=utf-8"))
         .route("/app.js", file!("app.js", "text/javascript; charset=utf-8"))
+        .route("/connection.js", file!("connection.js", "text/javascript; charset=utf-8"))
         .route("/groups.js", file!("groups.js", "text/javascript; charset=utf-8"))
         .route("/voters.js", file!("voters.js", "text/javascript; charset=utf-8"))
         .route("/changes.js", file!("changes.js", "text/javascript; charset=utf-8"))

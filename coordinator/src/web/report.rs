@@ -181,6 +181,7 @@ fn page(data: &Value) -> String {
     let files = [
         ("uplot.js", include_str!("../../web/vendor/uPlot.iife.min.js")),
         ("charts.js", include_str!("../../web/charts.js")),
+        ("connection.js", include_str!("../../web/connection.js")),
         ("groups.js", include_str!("../../web/groups.js")),
         ("voters.js", include_str!("../../web/voters.js")),
         ("changes.js", include_str!("../../web/changes.js")),

@@ -11,7 +11,7 @@ use quorum_store::record::shared::{share_settings, shorten_path};
 use quorum_store::rundir::START_MODEL;
 use quorum_votes::changes::{Changes, RowAnswer, measure_accuracy};
 use quorum_votes::evaluate::{Gain, RewardGain};
-use quorum_votes::outcome::Outcome;
+use quorum_votes::outcome::{Level, Outcome};
 use quorum_votes::reward_code::RewardCode;
 use serde::Serialize;
 use serde_json::Value;
@@ -53,6 +53,8 @@ pub struct Difference {
     pub gain: Option<Gain>,
     /// The paired difference in reward, if the same functions judge both runs.
     pub reward: Option<RewardGain>,
+    /// Whether the run is better than the first, by the reward if there is one and otherwise by accuracy.
+    pub level: Level,
     pub changes: ChangeSummary,
 }
 
@@ -76,6 +78,22 @@ struct PairedRuns<'a> {
     set: AnswerSet,
     changes: Changes,
     rows: AnsweredRows<'a>,
+}
+
+impl PairedRuns<'_> {
+    fn measure_difference(&self) -> Difference {
+        let gain = self.changes.measure_gain();
+        let reward = self.changes.measure_reward_gain();
+        let decisive = reward.map(|reward| reward.gain).or(gain);
+        Difference {
+            first_step: self.first_step,
+            first_accuracy: measure_accuracy(self.changes.pairs.iter().map(|pair| &pair.before)),
+            gain,
+            reward,
+            level: decisive.map_or(Level::NotMeasured, Level::from_gain),
+            changes: self.rows.summarize(self.set, &self.changes),
+        }
+    }
 }
 
 impl Side {
@@ -148,13 +166,7 @@ impl Side {
             outcome: self.outcome.clone(),
             accuracy,
             measured_step: self.sets.first().map(|set| set.step),
-            against_first: paired.map(|PairedRuns { first_step, set, changes, rows }| Difference {
-                first_step,
-                first_accuracy: measure_accuracy(changes.pairs.iter().map(|pair| &pair.before)),
-                gain: changes.measure_gain(),
-                reward: changes.measure_reward_gain(),
-                changes: rows.summarize(set, &changes),
-            }),
+            against_first: paired.as_ref().map(PairedRuns::measure_difference),
         })
     }
 }

@@ -5,29 +5,30 @@ use axum::extract::FromRef;
 use quorum_store::rundir::LEDGER;
 use quorum_store::rundir::compared::COMPARE;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 type Load = Box<dyn Fn() -> Option<Arc<Source>> + Send>;
 
 /// When each file that a source is made from was last written.
 type Stamp = [Option<SystemTime>; 3];
 
-struct Reloader {
-    load: Load,
+/// A run as it was read.
+struct Reading {
+    source: Arc<Source>,
     stamp: Stamp,
 }
 
 /// The current [`Source`] of a run. Cheap to clone.
 #[derive(Clone)]
 pub struct WatchedRun {
-    source: Arc<Mutex<Arc<Source>>>,
-    reloader: Option<Arc<Mutex<Reloader>>>,
+    reading: Arc<Mutex<Reading>>,
+    load: Option<Arc<Mutex<Load>>>,
 }
 
 impl From<Arc<Source>> for WatchedRun {
     fn from(source: Arc<Source>) -> Self {
-        Self { source: Arc::new(Mutex::new(source)), reloader: None }
+        Self { reading: Arc::new(Mutex::new(Reading { source, stamp: Stamp::default() })), load: None }
     }
 }
 
@@ -45,17 +46,27 @@ impl WatchedRun {
     pub fn open<E>(dir: &Path, load: impl Fn() -> Result<Arc<Source>, E> + Send + 'static) -> Result<Self, E> {
         let stamp = read_stamp(dir);
         let source = load()?;
-        let reloader = Reloader { load: Box::new(move || load().ok()), stamp };
-        Ok(Self { reloader: Some(Arc::new(Mutex::new(reloader))), ..source.into() })
+        let load: Load = Box::new(move || load().ok());
+        Ok(Self { reading: Arc::new(Mutex::new(Reading { source, stamp })), load: Some(Arc::new(Mutex::new(load))) })
     }
 
     pub fn source(&self) -> Arc<Source> {
-        self.source.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lock_reading().source.clone()
+    }
+
+    /// The Unix time of the newest write that the source includes. `None` for a live run.
+    pub(super) fn find_modified(&self) -> Option<f64> {
+        let newest = self.lock_reading().stamp.into_iter().flatten().max()?;
+        Some(newest.duration_since(UNIX_EPOCH).ok()?.as_secs_f64())
+    }
+
+    fn lock_reading(&self) -> MutexGuard<'_, Reading> {
+        self.reading.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The source, after it has been brought up to date.
     pub(super) async fn refresh(&self) -> Arc<Source> {
-        if self.reloader.is_some() {
+        if self.load.is_some() {
             let run = self.clone();
             let _ = quorum_cluster::network::blocking(move || run.reload()).await;
         }
@@ -64,12 +75,11 @@ impl WatchedRun {
 
     fn reload(&self) -> Option<()> {
         // While one request reads the run, the others get it as it was.
-        let mut reloader = self.reloader.as_ref()?.try_lock().ok()?;
+        let load = self.load.as_ref()?.try_lock().ok()?;
         let stamp = read_stamp(Path::new(&self.source().run_dir));
-        if stamp != reloader.stamp {
-            let source = (reloader.load)()?;
-            *self.source.lock().unwrap_or_else(PoisonError::into_inner) = source;
-            reloader.stamp = stamp;
+        if stamp != self.lock_reading().stamp {
+            let source = load()?;
+            *self.lock_reading() = Reading { source, stamp };
         }
         Some(())
     }
