@@ -72,6 +72,12 @@ impl<'a> SpilledLabels<'a> {
 
     pub fn make_table(&self, wants_runner_ups: bool) -> anyhow::Result<LabelTable<'a>> {
         let find = |index: usize| Ok(Some(self.labels.read(index)?));
-        LabelTable::from_answers(self.inputs, self.labelled.fusion.as_ref(), wants_runner_ups, find)
+        LabelTable::from_answers(
+            self.inputs,
+            self.labelled.fusion.as_ref(),
+            &self.inputs.known_labels,
+            wants_runner_ups,
+            find,
+        )
     }
 }

@@ -2,6 +2,7 @@
 
 use super::run_dir::MARKER_FILE;
 use quorum_preflight::prepare::labelled_run::Reopened;
+use quorum_preflight::prepare::labels_file::Edits;
 use quorum_preflight::prepare::labels_file::REVISIONS;
 use quorum_store::rundir::reviewed::{self, JOURNAL, REVIEW};
 use quorum_votes::known::KnownLabel;
@@ -20,13 +21,14 @@ pub(crate) fn is_untouched_copy(dir: &Path) -> bool {
 }
 
 /// Copies the run to `to`, whole or not at all. `edits` are the corrections that only its own file has so far.
-pub(crate) fn copy_run(source: &Reopened, edits: Vec<KnownLabel>, to: &Path) -> anyhow::Result<()> {
+pub(crate) fn copy_run(source: &Reopened, edits: Edits, to: &Path) -> anyhow::Result<()> {
     let scratch = tempfile::tempdir_in(quorum_core::durable::parent(to))?;
     let draft = scratch.path().join("run");
     quorum_cluster::private::create_dir(&draft)?;
     copy_files(&source.run.dir, &draft)?;
     copy_files(&source.run.dir.join(REVIEW), &draft.join(REVIEW))?;
-    append_edits(source, edits, &draft)?;
+    reviewed::retract(&draft, &edits.retracted)?;
+    append_edits(source, edits.labels, &draft)?;
     fs::write(draft.join(MARKER_FILE), describe_copy(&draft))?;
 
     if is_untouched_copy(to) {

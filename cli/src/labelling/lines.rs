@@ -3,7 +3,7 @@
 use crate::answers::rows::Row;
 use quorum_data::schema::{ColumnType, ItemShares, Schema, is_ambiguous};
 use quorum_preflight::prepare::labels_file::{
-    Cells, DISPUTED, NO_ANSWER_FITS, field_columns, join_cells, name_runner_up_column, note_conflicts,
+    Cells, DISPUTED, MARKS, NO_ANSWER_FITS, field_columns, join_cells, name_runner_up_column, note_conflicts,
     runner_up_columns, show_runner_up,
 };
 use quorum_votes::ballot::Ballot;
@@ -52,7 +52,7 @@ pub(super) struct LineFormat<'a> {
 impl<'a> LineFormat<'a> {
     pub fn new(inputs: &'a RunInputs, fusion: &Fusion, wants_runner_ups: bool) -> Self {
         let schema = inputs.train().schema();
-        let columns = match schema {
+        let mut columns: Vec<_> = match schema {
             Some(schema) => {
                 let mut columns = field_columns(schema);
                 if wants_runner_ups {
@@ -63,11 +63,13 @@ impl<'a> LineFormat<'a> {
             }
             None => list_plain_columns(&fusion.voters, !inputs.config.data.choice_ids.is_empty()),
         };
+        columns.extend(MARKS.map(|name| (name.to_owned(), ColumnType::Text)));
         let has_runner_ups = wants_runner_ups || schema.is_none();
         Self { columns, credit: fusion.credit(), has_runner_ups, voters: fusion.voters.clone(), schema }
     }
 
-    /// A line's values, in the order of the columns. A row that cannot be read has no `cells`.
+    /// A line's values, in the order of the columns. Those of [`MARKS`] are still blank.
+    /// A row that cannot be read has no `cells`.
     pub fn make_line(&self, input: Row, image_hash: Option<String>, cells: &[LabelledCell]) -> Vec<Value> {
         let mut line = match self.schema {
             Some(schema) => self.fill_in_fields(schema, cells),

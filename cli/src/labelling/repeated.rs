@@ -52,7 +52,7 @@ impl EarlierOutput {
             Err(error) => {
                 let opened = reopen_on_replaced_files(&run_dir).ok_or(error);
                 let opened = opened.context("choose another --to if it is about other images")?;
-                take_up_edits(&opened)?;
+                take_up_edits(&opened)?.map_or(Ok(()), |(_, edits)| edits.check())?;
                 return Ok(Some(Self::new(path, &opened, None)));
             }
         };
@@ -69,7 +69,7 @@ impl EarlierOutput {
         };
         let labelled = opened.relabel(&labels)?;
         let revisions = Revisions::load(&opened.run)?;
-        let table = LabelTable::new(&opened.inputs, &labelled, revisions.has_runner_up)?;
+        let table = LabelTable::new(&opened.inputs, &labelled, &labels, revisions.has_runner_up)?;
         let has_same_rows = opened.changes().is_empty()
             && revisions.has_rows(&opened.rows)
             && revisions.skipped == table.list_skipped();

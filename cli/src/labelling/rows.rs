@@ -5,14 +5,16 @@ use super::workbook_size::WorkbookSize;
 use crate::answers::rows::list_input_rows;
 use anyhow::Context;
 use quorum_core::shell;
-use quorum_data::Dataset;
+use quorum_corrections::decisions::last_decisions;
 use quorum_data::schema::{InputRow, ItemProvenance, ItemShares, SchemaField};
+use quorum_data::{Dataset, Record};
 use quorum_output::documents::DocumentTable;
 use quorum_output::table::{Column, to_object};
-use quorum_preflight::prepare::labels_file::{Cells, Revisions};
+use quorum_preflight::prepare::labels_file::{Cells, MARKS, Revisions, make_row_id, name_revision};
 use quorum_preflight::prepare::stored_run::RowKey;
 use quorum_votes::fusion::Fusion;
 use quorum_votes::inputs::RunInputs;
+use quorum_votes::known::KnownLabel;
 use quorum_votes::pool::Labelled;
 use quorum_votes::teacher_answer::TeacherAnswer;
 use serde_json::Value;
@@ -26,6 +28,7 @@ struct ListCell {
     /// Its index in [`LabelTable::cells`].
     index: usize,
     shares: Option<ItemShares>,
+    ids: Vec<String>,
 }
 
 pub(crate) struct LabelTable<'a> {
@@ -41,21 +44,28 @@ pub(crate) struct LabelTable<'a> {
     /// By the index of the line and the name of the field.
     lists: HashMap<(usize, String), ListCell>,
     unlabelled: u64,
+    revision: String,
 }
 
 impl<'a> LabelTable<'a> {
-    /// With a schema, the table has runner-ups only if it `wants_runner_ups`.
-    pub fn new(inputs: &'a RunInputs, labelled: &Labelled, wants_runner_ups: bool) -> anyhow::Result<Self> {
+    /// `labelled` follows the `known` labels. With a schema, the table has runner-ups only if it `wants_runner_ups`.
+    pub fn new(
+        inputs: &'a RunInputs,
+        labelled: &Labelled,
+        known: &[KnownLabel],
+        wants_runner_ups: bool,
+    ) -> anyhow::Result<Self> {
         let answers: HashMap<_, _> = labelled.labels.iter().map(|(row, answer)| (*row, answer)).collect();
         let records = inputs.train().records();
         let find = |index: usize| Ok(answers.get(&records[index].row).copied().cloned());
-        Self::from_answers(inputs, labelled.fusion.as_ref(), wants_runner_ups, find)
+        Self::from_answers(inputs, labelled.fusion.as_ref(), known, wants_runner_ups, find)
     }
 
     /// The same from a function that gives the label of the record with an index, if the voters were asked about it.
     pub fn from_answers(
         inputs: &'a RunInputs,
         fusion: Option<&Fusion>,
+        known: &[KnownLabel],
         wants_runner_ups: bool,
         find: impl Fn(usize) -> anyhow::Result<Option<TeacherAnswer>>,
     ) -> anyhow::Result<Self> {
@@ -70,7 +80,10 @@ impl<'a> LabelTable<'a> {
             cells: Vec::with_capacity(data.len()),
             lists: HashMap::new(),
             unlabelled: 0,
+            revision: String::new(),
         };
+        let decisions = last_decisions(known);
+        let id_column = table.format.columns.len() - MARKS.len();
         for mut input in list_input_rows(data.input_rows()).into_values() {
             let records = data.cells_in(InputRow(input.row));
             let mut cells = Vec::new();
@@ -85,16 +98,29 @@ impl<'a> LabelTable<'a> {
             let unlabelled = cells.iter().filter(|cell| cell.cells.label.is_none() || cell.has_gap).count();
             table.unlabelled += if cells.is_empty() { 1 } else { unlabelled as u64 };
             let image_hash = records.first().and_then(|record| record.image_hash());
-            let questions = records.iter().filter_map(|record| record.field.as_ref());
-            for list in questions.filter(|question| question.field.items().is_some()) {
-                let shares = cells[list.index].item_shares.take();
-                table.lists.insert(
-                    (table.lines.len(), list.name()),
-                    ListCell { index: table.cells.len() + list.index, shares },
-                );
+            for record in records {
+                let Some(list) = record.field.as_ref().filter(|question| question.field.items().is_some()) else {
+                    continue;
+                };
+                let cell = &mut cells[list.index];
+                cell.cells.name_items(decisions.get(record.content().as_str()).copied());
+                let index = table.cells.len() + list.index;
+                let ids = cell.cells.list_item_ids(&list.field);
+                table
+                    .lists
+                    .insert((table.lines.len(), list.name()), ListCell { index, shares: cell.item_shares.take(), ids });
             }
-            table.lines.push(table.format.make_line(input, image_hash, &cells));
+            let make_id =
+                |first: &Record| make_row_id(&first.content(), image_hash.as_deref(), data.schema().is_some());
+            let id = records.first().and_then(make_id);
+            let mut line = table.format.make_line(input, image_hash, &cells);
+            line[id_column] = id.into();
+            table.lines.push(line);
             table.cells.extend(cells.into_iter().map(|cell| cell.cells));
+        }
+        table.revision = name_revision(data.records().iter().map(|record| record.row).zip(&table.cells));
+        for line in &mut table.lines {
+            line[id_column + 1] = table.revision.as_str().into();
         }
         Ok(table)
     }
@@ -121,7 +147,7 @@ impl<'a> LabelTable<'a> {
     /// Adds these labels to the revisions of their file.
     pub fn record_in(&self, revisions: &mut Revisions) {
         let keys = self.data.records().iter().map(|record| RowKey::new(self.data, record));
-        revisions.push_each(self.credit().to_owned(), keys.zip(self.cells.iter().cloned()));
+        revisions.push(self.revision.clone(), self.credit().to_owned(), keys.zip(self.cells.iter().cloned()));
         revisions.has_runner_up = self.format.has_runner_ups;
         revisions.skipped = self.list_skipped();
     }
@@ -150,6 +176,8 @@ impl<'a> LabelTable<'a> {
                 source: cells.source(self.credit()),
                 confidence: cells.confidence,
                 shares: list.shares.as_ref(),
+                ids: &list.ids,
+                revision: &self.revision,
             }
         };
         let choices = self.choices.iter().filter_map(|names| names.first().cloned()).collect();

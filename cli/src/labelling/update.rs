@@ -17,7 +17,7 @@ use std::path::Path;
 /// Merges the corrections in the run's labels' file into its review. The file stays as it is, since it may be open.
 pub(crate) fn take_up_edits(opened: &Reopened) -> anyhow::Result<Option<(LabelsFile, Edits)>> {
     let Some(mut file) = LabelsFile::open(&opened.run)? else { return Ok(None) };
-    let edits = file.edits(&opened.inputs, &opened.rows, &read_current_labels(opened)?.labels)?;
+    let edits = file.edits(&opened.inputs, &opened.rows, &read_current_labels(opened)?.labels);
     file.take_up(&edits, &opened.inputs.known_labels)?;
     for note in &edits.notes {
         notify(note);
@@ -26,23 +26,34 @@ pub(crate) fn take_up_edits(opened: &Reopened) -> anyhow::Result<Option<(LabelsF
 }
 
 /// Takes up the file's corrections, and writes the labels that follow from all decisions into its lines.
-pub(crate) fn update_file(opened: &mut Reopened) -> anyhow::Result<()> {
+/// Returns the notes on those corrections.
+pub(crate) fn update_file(opened: &mut Reopened) -> anyhow::Result<Vec<String>> {
     let Some((file, edits)) = take_up_edits(opened)? else {
-        return opened.run.labels_file().map_or(Ok(()), |path| write_new_file(opened, &path));
+        opened.run.labels_file().map_or(Ok(()), |path| write_new_file(opened, &path))?;
+        return Ok(Vec::new());
     };
+    edits.check()?;
     let labels = read_current_labels(opened)?.labels;
     let labelled = relabel_and_warn(opened, &labels)?;
-    Ok(file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?)
+    file.update(&opened.inputs, &opened.rows, &labelled, &labels, &edits)?;
+    Ok(edits.notes)
 }
 
-/// Writes the updated file at `path` anew if it lacks rows of its run, as an older copy does.
-pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
+/// Writes the updated file at `path` anew if it lacks rows of its run, as an older copy does. Returns a note.
+pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow::Result<Option<String>> {
     if !Revisions::load(&opened.run)?.lacks_rows(&opened.rows, &opened.run.rows) {
-        return Ok(());
+        return Ok(None);
     }
     let schema = opened.inputs.train().schema().cloned();
     let earlier = EarlierFiles::new(path, &opened.run.dir, schema.as_ref());
-    earlier.replace(schema.as_ref(), || write_new_file(opened, path))
+    earlier.replace(schema.as_ref(), || write_new_file(opened, path))?;
+    let note = format!(
+        "warning: the rows that were deleted from {} are back, because it has a line for each row of the data; to \
+         leave some out, remove them from the data and repeat `label` with --continue",
+        quorum_core::shell::path(path)
+    );
+    notify(&note);
+    Ok(Some(note))
 }
 
 /// Computes every row's label from a person's `labels`, and warns of their conflicts.
@@ -76,7 +87,7 @@ fn write_new_file(opened: &mut Reopened, path: &Path) -> anyhow::Result<()> {
     let labels = read_current_labels(opened)?.labels;
     let labelled = relabel_and_warn(opened, &labels)?;
     let mut revisions = Revisions::load(&opened.run)?;
-    let lines = LabelTable::new(&opened.inputs, &labelled, revisions.has_runner_up)?;
+    let lines = LabelTable::new(&opened.inputs, &labelled, &labels, revisions.has_runner_up)?;
     lines.record_in(&mut revisions);
     revisions.publish(&opened.run.dir, || lines.write(&output))
 }

@@ -4,7 +4,7 @@ use super::lines::list_plain_columns;
 use crate::answers::rows::list_input_rows;
 use anyhow::ensure;
 use quorum_data::schema::{ListTable, Schema};
-use quorum_preflight::prepare::labels_file::{MAX_WORKBOOK_BYTES, field_columns};
+use quorum_preflight::prepare::labels_file::{MARKS, MAX_WORKBOOK_BYTES, field_columns};
 use quorum_votes::inputs::RunInputs;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -43,7 +43,7 @@ impl WorkbookSize {
         };
         let mut size = Self::default();
         for row in list_input_rows(data.input_rows()).into_values() {
-            size.add_row(columns);
+            size.add_row(columns + MARKS.len());
             size.add_link();
             let question = row.question.filter(|_| data.schema().is_none());
             let image_hash = row.image.as_ref().map(|_| format!("img-{:016}", row.row));

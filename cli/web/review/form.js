@@ -10,6 +10,8 @@ function createForm({ request, confirm, undo }) {
   let isEdited = false;
   // The controls of this document that have had the focus.
   const visited = new Set();
+  // Those in which the person has typed or chosen something.
+  const changed = new WeakSet();
   // The edited forms that were confirmed last, so that Undo brings back what was typed.
   const drafts = new Map();
   const MOST_DRAFTS = 20;
@@ -74,8 +76,16 @@ function createForm({ request, confirm, undo }) {
     return disputed.find(follows) ?? disputed.find((other) => !visited.has(other));
   }
 
+  // Whether a control shows a conflict in which the person has not chosen yet.
+  function isUndecided(control) {
+    const row = findRow(control);
+    const isContested = row?.tick === control ? row.isContested : Cell.find(control)?.readings.some(({ place }) => place);
+    return isContested && !changed.has(control);
+  }
+
+  // Enter settles no conflict, because one press too many would.
   function goOnOrConfirm() {
-    const next = findNextDispute(document.activeElement);
+    const next = findNextDispute(document.activeElement) ?? listDisputed().find(isUndecided);
     if (!next) return confirm();
     next.focus();
     return next.select?.();
@@ -113,6 +123,8 @@ function createForm({ request, confirm, undo }) {
     }
     return answers;
   }
+
+  const readRowIds = () => Object.fromEntries(parts.filter(({ list }) => list?.listKept()).map(({ field, list }) => [field.item, list.listKept().map(({ id }) => id ?? null)]));
 
   // Marks the cell that the server could not read, and returns the error to show.
   function showRefusal({ item, row, column, reason }) {
@@ -154,6 +166,7 @@ function createForm({ request, confirm, undo }) {
   });
   $('fields').addEventListener('input', ({ target }) => {
     isEdited = true;
+    changed.add(target);
     showReadings(target);
   });
   // The cell keeps the focus, so that typing goes on there.
@@ -161,5 +174,5 @@ function createForm({ request, confirm, undo }) {
   $('next-dispute').onclick = () => goToDispute(1);
   addEventListener('beforeunload', (event) => { if (isEdited) event.preventDefault(); });
 
-  return { show, focus, read, keepDraft, showRefusal, mayLeave, findCommand, close };
+  return { show, focus, read, readRowIds, keepDraft, showRefusal, mayLeave, findCommand, close };
 }

@@ -8,10 +8,10 @@ function createList(field) {
   // Null while the list has no label, which is not the same as having no rows.
   let rows = null;
 
-  function makeRow({ is_kept, share, only, cells }) {
+  function makeRow({ id, is_kept, share, only, cells }) {
     const tick = element('input', { type: 'checkbox', checked: is_kept, ariaLabel: 'Keep this row', title: only ? `This row is only ${only}` : `${percent(share)} of the vote has this row` });
     tick.classList.toggle('disputed', !is_kept || Boolean(only));
-    const row = { tick, addBelow: () => add(rows.indexOf(row) + 1) };
+    const row = { id, tick, isContested: Boolean(only), addBelow: () => add(rows.indexOf(row) + 1) };
     row.cells = cells.map((voted, index) => Cell.create(columns[index], voted, { field, row, index }));
     const insert = element('button', { type: 'button', tabIndex: -1, title: 'Add a row above', ariaLabel: 'Add a row above', onclick: () => add(rows.indexOf(row)) }, '+↑');
     row.element = element('tr', {}, element('td', {}, tick), ...row.cells.map(({ control, column }) => element('td', { className: column.is_text ? 'text' : '' }, control)), element('td', {}, insert));
@@ -40,7 +40,7 @@ function createList(field) {
 
   function add(at) {
     const cells = columns.map(({ absent }) => ({ label: absent, readings: [], is_disputed: false }));
-    const row = makeRow({ is_kept: true, share: 0, cells });
+    const row = makeRow({ id: '', is_kept: true, share: 0, cells });
     row.isAdded = true;
     rows ??= [];
     rows.splice(at, 0, row);

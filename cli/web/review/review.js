@@ -62,7 +62,7 @@
   function showConflicts() {
     const differences = $('row').hidden ? [] : row.conflicts;
     $('conflict').hidden = !differences.length;
-    $('choose').textContent = state.is_form ? 'These values disagree. Choose one in each marked cell, then confirm the document.' : 'These labels disagree. Which one is right?';
+    $('choose').textContent = state.is_form ? 'These values disagree. Choose one in each marked cell, then press “Confirm document”.' : 'These labels disagree. Which one is right?';
     $('differences').replaceChildren(...differences.map((text) => element('li', {}, text)));
   }
 
@@ -96,6 +96,17 @@
     if (item) pickItem(item, view);
   }
 
+  function showWarnings() {
+    $('warnings').hidden = !state.warnings.length;
+    $('warnings').replaceChildren(...state.warnings.map((text) => element('li', {}, text)));
+  }
+
+  function describeEnd() {
+    const place = state.written ? ` in ${state.written}` : '';
+    const result = state.warnings.length ? `The review is finished${place}, but not every edit counts: see above.` : `The review is saved${place}, and you can close this page.`;
+    return `${result} Next, ${state.next_step}`;
+  }
+
   // Shows a view, after the server has given its state.
   async function show(next, wanted) {
     const isOver = Boolean(state.next_step), keepsFocus = document.activeElement === $('group');
@@ -113,13 +124,14 @@
     if (!isFormShown()) form.close();
     $('grid').hidden = view !== 'grid';
     $('done').hidden = view !== 'queue' || Boolean(findDue());
-    $('done').textContent = isOver ? `The review is saved${state.written ? ' in ' + state.written : ''}, and you can close this page. Next, ${state.next_step}` : `You have seen every ${state.is_form ? 'document' : 'image'}.${state.skipped.length ? ' The list above has those that you skipped.' : ''}`;
+    $('done').textContent = isOver ? describeEnd() : `You have seen every ${state.is_form ? 'document' : 'image'}.${state.skipped.length ? ' The list above has those that you skipped.' : ''}`;
     $('views').hidden = $('tools').hidden = isOver;
     $('left').hidden = !state.estimate && !findDue();
-    $('undo').disabled = state.decisions === 0;
+    $('undo').disabled = !state.last;
     $(state.is_form ? 'skip-form' : 'skip').lastChild.textContent = view === 'picked' ? 'Leave as it is' : 'Skip';
     $('to-queue').ariaPressed = (view === 'picked' ? back : view) === 'queue';
     $('to-grid').ariaPressed = (view === 'picked' ? back : view) === 'grid';
+    showWarnings();
     showConflicts();
     showAdvice();
     showChanges();
@@ -142,7 +154,7 @@
   const leave = (step) => form.mayLeave() && alone(step);
   const send = (action, timeout) => leave(() => post(action, timeout));
   const open = (next, wanted) => leave(() => show(next, wanted));
-  const confirm = () => alone(() => post({ action: 'confirm', item: row.item, seen: row.seen, answers: form.read(), picked: view === 'picked' }));
+  const confirm = () => alone(() => post({ action: 'confirm', item: row.item, seen: row.seen, answers: form.read(), row_ids: form.readRowIds(), picked: view === 'picked' }));
   const decision = (answer) => ({ action: 'label', item: row.item, seen: row.seen, answer, picked: view === 'picked' });
   const label = (answer) => send(decision(answer));
   const skip = () => (view === 'picked' ? open(back) : send({ action: state.is_form ? 'confirm' : 'skip', item: row.item, answers: {} }));

@@ -28,8 +28,8 @@ pub use cell::{CellNumber, InputRow};
 pub use kinds::{NO_TAGS, text_key};
 pub(crate) use kinds::{is_exact, plain_text, restore_identifier};
 pub use list::{
-    DocumentKey, EMPTY_LIST, Item, ItemProvenance, ItemSchema, ItemShares, ListTable, MAX_ITEMS, WrittenItem,
-    WrittenValue, is_disputed,
+    DocumentKey, EMPTY_LIST, ID_COLUMN, Item, ItemProvenance, ItemSchema, ItemShares, ListTable, MAX_ITEMS,
+    REVISION_COLUMN, WrittenItem, WrittenValue, is_disputed,
 };
 pub use object::{CellLabels, ObjectText};
 pub use read::date::{read_month, shorten_date_like};

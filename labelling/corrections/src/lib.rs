@@ -1,9 +1,9 @@
 //! A person's labels: reads them from tables, folders and reviews, finds the rows that they are about, and writes them
 //! back into the files that the person keeps.
 //!
-//! The lines of a user's file find their rows through `matching`. Each cell of a labels' file or a review sheet has a
-//! `history` of what was written into it and read from it, so that an edit counts once. Changes that a spreadsheet
-//! makes by itself, such as `007` to `7`, are no edits.
+//! The lines of a user's file find their rows through `matching`. Each line of a labels' file names the revision that
+//! it was written from. The run keeps what was written into each cell and read from it, so that an edit counts once.
+//! Changes that a spreadsheet makes by itself, such as `007` to `7`, are no edits.
 //!
 //! With one label for each row, a blank cell is no label, no decision and no vote, and `--test` refuses it. In a field
 //! of a schema, its meaning depends on the file.

@@ -53,7 +53,8 @@ fn has_edited_file(dir: &Path) -> Result<bool, PrepareError> {
     // Importing its answers says what is wrong with a run that does not open.
     let Ok(opened) = Reopened::open_on_any_data(dir, history, config) else { return Ok(false) };
     let Some(file) = LabelsFile::open(&opened.run)? else { return Ok(false) };
-    Ok(!file.edits(&opened.inputs, &opened.rows, &[])?.labels.is_empty())
+    let edits = file.edits(&opened.inputs, &opened.rows, &[]);
+    edits.check().map(|()| !edits.labels.is_empty())
 }
 
 /// Returns ledger writes for the imported answers, and a note. Questions without an answer are sampled as usual.

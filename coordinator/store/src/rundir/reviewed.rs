@@ -6,6 +6,7 @@ use super::journal::{read_lines, write_lines};
 use crate::ledger::{EARLIER_ROWS, History, KNOWN_LABELS};
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::KnownLabel;
+use std::collections::HashSet;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -79,6 +80,17 @@ pub fn undo(dir: &Path, may_go: impl Fn(&KnownLabel) -> bool) -> Result<(), RunD
     // A decision counts as long as the journal has it, so a kill between these writes changes nothing.
     write_lines(&dir.join(UNDONE), undone)?;
     save(dir, &all)
+}
+
+/// Takes back all `labels` and all other decisions on their rows, so that the voters decide those again.
+pub fn retract(dir: &Path, labels: &[KnownLabel]) -> Result<(), RunDirError> {
+    if labels.is_empty() {
+        return Ok(());
+    }
+    let items = HashSet::<_>::from_iter(labels.iter().map(|label| &label.item));
+    let (gone, kept): (Vec<_>, _) = decisions(dir)?.into_iter().partition(|label| items.contains(&label.item));
+    write_lines(&dir.join(UNDONE), [&undone(dir)?, labels, &gone].concat())?;
+    save(dir, &kept)
 }
 
 /// A time as [`KnownLabel::decided`] has it.

@@ -1,7 +1,6 @@
 //! A cell for which a person has given different values, and the words for it. Pure.
 
 use super::{NONE_OF_THESE, Place, Version};
-use crate::lists::trace_items;
 use quorum_cluster::foreign::printable;
 use quorum_data::Record;
 use quorum_data::schema::{ABSENT, ItemSchema};
@@ -20,6 +19,7 @@ impl Place {
         match self {
             Self::Review => "in the review",
             Self::Sheet => "in the sheet",
+            Self::OutdatedSheet => "in a sheet that was not reloaded",
             Self::KnownLabels => "in the known labels",
             Self::ReplacedFile => "from you for the earlier file",
             Self::Vote => "from the voters",
@@ -56,29 +56,28 @@ impl Conflict {
     }
 
     fn compare_lists(&self, schema: &ItemSchema, rival: &Version) -> Vec<String> {
-        let items = schema.read_label(self.standing.answer.as_deref().unwrap_or_default());
-        let others = schema.read_label(rival.answer.as_deref().unwrap_or_default());
+        let items = self.standing.list_items(schema);
+        let others = rival.list_items(schema);
         let here = self.standing.place.describe();
         let there = self.describe_place(rival);
-        let partners = trace_items(schema, &others, &items);
 
         let mut differences = Vec::new();
         for (index, item) in items.iter().enumerate() {
-            let Some(partner) = partners[index] else {
-                differences.push(format!("the item {} {here}, but not {there}", quote(&item.join(", "))));
+            let Some(partner) = others.iter().find(|other| other.id == item.id) else {
+                differences.push(format!("the item {} {here}, but not {there}", quote(&item.cells.join(", "))));
                 continue;
             };
             for column in schema.columns() {
-                let value = quote(&item[column.index]);
-                let other = quote(&others[partner][column.index]);
+                let value = quote(&item.cells[column.index]);
+                let other = quote(&partner.cells[column.index]);
                 if value != other {
                     let cell = format!("{} of item {}", column.name(), index + 1);
                     differences.push(format!("{cell} is {value} {here} or {other} {there}"));
                 }
             }
         }
-        for (_, other) in others.iter().enumerate().filter(|(index, _)| !partners.contains(&Some(*index))) {
-            differences.push(format!("the item {} {there}, but not {here}", quote(&other.join(", "))));
+        for other in others.iter().filter(|other| items.iter().all(|item| item.id != other.id)) {
+            differences.push(format!("the item {} {there}, but not {here}", quote(&other.cells.join(", "))));
         }
         if differences.is_empty() {
             differences.push(format!("the items have one order {here} and another {there}"));

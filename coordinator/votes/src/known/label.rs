@@ -1,7 +1,8 @@
 //! A person's decision on a row, as journals and ledgers store it.
 
+use crate::lists::{ListedItem, read_items};
 use quorum_data::Record;
-use quorum_data::schema::FieldQuestion;
+use quorum_data::schema::{FieldQuestion, ItemSchema};
 use serde::{Deserialize, Serialize};
 
 /// What a person writes for a row that no answer fits.
@@ -31,6 +32,8 @@ pub enum Place {
     Review,
     /// The output of `label`, or the sheet of a review.
     Sheet,
+    /// A copy of that output from before Quorum last wrote it.
+    OutdatedSheet,
     KnownLabels,
     /// A person gave it for another file of the same name.
     ReplacedFile,
@@ -44,11 +47,26 @@ impl Place {
 }
 
 /// One of the values that a cell has been given.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// `None` if no answer fits.
     pub answer: Option<String>,
     pub place: Place,
+    /// As [`KnownLabel::item_ids`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub item_ids: Vec<String>,
+}
+
+impl Version {
+    pub fn list_items(&self, schema: &ItemSchema) -> Vec<ListedItem> {
+        read_items(schema, self.answer.as_deref(), &self.item_ids)
+    }
+}
+
+/// The ids that the newest of a row's `labels` with this answer has for its items.
+pub fn find_item_ids<'a>(labels: impl DoubleEndedIterator<Item = &'a KnownLabel>, answer: Option<&str>) -> Vec<String> {
+    let mut newest_first = labels.rev().filter(|label| !label.skipped);
+    newest_first.find(|label| label.answer.as_deref() == answer).map(|label| label.item_ids.clone()).unwrap_or_default()
 }
 
 /// A person's decision on one row. A later one replaces it.
@@ -88,6 +106,12 @@ pub struct KnownLabel {
     /// The row's other values from a person, until they choose one. Those of a skip rival the voters' label.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rivals: Vec<Version>,
+    /// For a list: the id of each item. Without them, the items have the ids that follow from their contents.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub item_ids: Vec<String>,
+    /// Whether an edit of the output of `label` led to it, whatever the `place` of the value that holds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_file: bool,
 }
 
 impl KnownLabel {
@@ -107,6 +131,8 @@ impl KnownLabel {
             as_text: None,
             place: Place::default(),
             rivals: Vec::new(),
+            item_ids: Vec::new(),
+            is_from_file: false,
         };
         if let Some(question) = &record.field {
             label.set_field(question);
@@ -116,6 +142,15 @@ impl KnownLabel {
 
     pub fn find_place(&self) -> Place {
         if self.origin == Origin::Given && self.place.is_review() { Place::KnownLabels } else { self.place }
+    }
+
+    pub fn to_version(&self) -> Version {
+        Version { answer: self.answer.clone(), place: self.find_place(), item_ids: self.item_ids.clone() }
+    }
+
+    pub fn set_answer(&mut self, version: Version) {
+        self.answer = version.answer;
+        self.item_ids = version.item_ids;
     }
 
     /// Keeps a value that the label does not have yet.

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 /// What a person made of a label.
 pub struct Edit<'a> {
     /// The label that the sheet or the page showed.
-    pub base: Option<&'a str>,
+    pub base: Version,
     pub label: KnownLabel,
     /// Whether the standing label's rivals were shown too. The edit then settles the cells that it changes.
     pub has_seen_rivals: bool,
@@ -29,37 +29,37 @@ impl Edit<'_> {
     pub fn merge_into(&self, standing: &KnownLabel) -> KnownLabel {
         let mut merged = self.label.clone();
         if !standing.skipped {
-            merged.answer = self.apply(standing.answer.as_deref(), Side::Edit);
-            if merged.answer == standing.answer {
-                merged.place = standing.find_place();
+            let stood = standing.to_version();
+            merged.set_answer(self.apply(&stood, Side::Edit));
+            if merged.answer == stood.answer {
+                merged.place = stood.place;
             }
-            let answer = self.apply(standing.answer.as_deref(), Side::Standing);
-            merged.add_rival(Version { answer, place: standing.find_place() });
+            merged.add_rival(self.apply(&stood, Side::Standing));
         }
         if self.has_seen_rivals && self.items.is_none() {
             return merged;
         }
         let winner = if self.has_seen_rivals { Side::Edit } else { Side::Standing };
         for rival in &standing.rivals {
-            merged.add_rival(Version { answer: self.apply(rival.answer.as_deref(), winner), place: rival.place });
+            merged.add_rival(self.apply(rival, winner));
         }
         merged
     }
 
     /// `other` with the edit's changes. `winner` has its way in a cell that both changed.
-    pub fn apply(&self, other: Option<&str>, winner: Side) -> Option<String> {
-        let edited = self.label.answer.as_deref();
-        let answer = match self.items {
-            _ if other == self.base => edited,
-            _ if edited == self.base => other,
-            Some(schema) if edited.is_some() && other.is_some() => {
-                let read = |label: Option<&str>| schema.read_label(label.unwrap_or_default());
-                let merged = merge_lists(schema, &read(self.base), &read(other), &read(edited), winner);
-                return Some(schema.write_label(&merged));
+    pub fn apply(&self, other: &Version, winner: Side) -> Version {
+        let edited = Version { place: other.place, ..self.label.to_version() };
+        match self.items {
+            _ if other.answer == self.base.answer => edited,
+            _ if edited.answer == self.base.answer => other.clone(),
+            Some(schema) if edited.answer.is_some() && other.answer.is_some() => {
+                let [base, standing, edited] = [&self.base, other, &edited].map(|version| version.list_items(schema));
+                let merged = merge_lists(&base, &standing, &edited, winner).into_iter();
+                let (item_ids, items): (_, Vec<_>) = merged.map(|item| (item.id, item.cells)).unzip();
+                Version { answer: Some(schema.write_label(&items)), place: other.place, item_ids }
             }
             _ if winner == Side::Edit => edited,
-            _ => other,
-        };
-        answer.map(str::to_owned)
+            _ => other.clone(),
+        }
     }
 }

@@ -1,7 +1,7 @@
-//! Merges two lists that began as one, cell by cell. Pure.
+//! Merges two lists that began as one, item by item and cell by cell. Pure.
 
-use super::match_items;
-use quorum_data::schema::{Item, ItemSchema};
+use super::ListedItem;
+use quorum_data::schema::Item;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
@@ -11,53 +11,28 @@ pub enum Side {
     Edit,
 }
 
-/// One item, by its index in each list that has it.
-#[derive(Clone, Copy, PartialEq)]
-struct ItemSlot {
-    base: Option<usize>,
-    standing: Option<usize>,
-    edited: Option<usize>,
-}
-
-/// For each item of `new`, the index of the item of `old` that it was. An item that resembles none takes a free place
-/// after its predecessor, since all of its cells may have changed.
-pub fn trace_items(schema: &ItemSchema, old: &[Item], new: &[Item]) -> Vec<Option<usize>> {
-    // A name that both lists have once says more than any number of equal amounts.
-    let find_only = |items: &[Item], item: &Item| {
-        let mut namesakes = (0..items.len()).filter(|&index| has_same_texts(schema, &items[index], item));
-        namesakes.next().filter(|_| namesakes.next().is_none())
-    };
-    let mut origins = Vec::from_iter(new.iter().map(|item| find_only(new, item).and(find_only(old, item))));
-
-    let free_old = Vec::from_iter((0..old.len()).filter(|&index| !origins.contains(&Some(index))));
-    let free_new = Vec::from_iter((0..new.len()).filter(|&index| origins[index].is_none()));
-    let select = |items: &[Item], indices: &[usize]| Vec::from_iter(indices.iter().map(|&index| items[index].clone()));
-    for pair in match_items(schema, &select(old, &free_old), &select(new, &free_new)) {
-        origins[free_new[pair.second]] = Some(free_old[pair.first]);
-    }
-    let mut next = 0;
-    for index in 0..new.len() {
-        if origins[index].is_none() && next < old.len() && !origins.contains(&Some(next)) {
-            origins[index] = Some(next);
-        }
-        next = origins[index].map_or(next, |origin| origin + 1);
-    }
-    origins
-}
-
 /// The list with what each side has changed, added and removed. `winner` has its way where they disagree.
-pub fn merge_lists(schema: &ItemSchema, base: &[Item], standing: &[Item], edited: &[Item], winner: Side) -> Vec<Item> {
-    let mut merged = Vec::new();
-    for slot in arrange_slots(schema, base, standing, edited) {
-        let original = slot.base.map(|index| &base[index]);
-        let ours = slot.standing.map(|index| &standing[index]);
-        let theirs = slot.edited.map(|index| &edited[index]);
-        merged.extend(match winner {
-            Side::Standing => merge_item(original, ours, theirs),
-            Side::Edit => merge_item(original, theirs, ours),
-        });
-    }
-    merged
+pub fn merge_lists(
+    base: &[ListedItem],
+    standing: &[ListedItem],
+    edited: &[ListedItem],
+    winner: Side,
+) -> Vec<ListedItem> {
+    let has_moved = |list: &[ListedItem]| !list.iter().filter_map(|item| locate(base, &item.id)).is_sorted();
+    let order = match has_moved(standing) && !has_moved(edited) {
+        true => interleave_ids(standing, edited),
+        false => interleave_ids(edited, standing),
+    };
+    let (winner, loser) = if winner == Side::Edit { (edited, standing) } else { (standing, edited) };
+    let merge = |id: &str| {
+        let [base, winner, loser] = [base, winner, loser].map(|list| Some(&list[locate(list, id)?].cells));
+        Some(ListedItem { id: id.to_owned(), cells: merge_item(base, winner, loser)? })
+    };
+    order.into_iter().filter_map(merge).collect()
+}
+
+fn locate(list: &[ListedItem], id: &str) -> Option<usize> {
+    list.iter().position(|item| item.id == id)
 }
 
 /// `None` stands for an item that a list lacks.
@@ -66,61 +41,31 @@ fn merge_item(base: Option<&Item>, winner: Option<&Item>, loser: Option<&Item>) 
         return loser.cloned();
     }
     let (Some(base), Some(winner), Some(loser)) = (base, winner, loser) else { return winner.cloned() };
-    if is_replaced(base, winner) || is_replaced(base, loser) {
+    if is_typed_over(base, winner) || is_typed_over(base, loser) {
         return Some(winner.clone());
     }
     let choose = |column: usize| if winner[column] == base[column] { &loser[column] } else { &winner[column] };
     Some((0..base.len()).map(choose).cloned().collect())
 }
 
-/// Whether `new` is another item in the place of `old`, so that a correction of `old` must not go into it.
-fn is_replaced(old: &Item, new: &Item) -> bool {
+/// Whether no cell of `old` is left, so that a correction of `old` must not go into `new`.
+fn is_typed_over(old: &Item, new: &Item) -> bool {
     old.iter().zip(new).all(|(old, new)| old != new)
 }
 
-/// Whether the items have a text, and differ at most in their numbers and other values.
-fn has_same_texts(schema: &ItemSchema, one: &Item, other: &Item) -> bool {
-    let texts = Vec::from_iter(schema.columns().iter().filter(|column| column.field.is_free_text()));
-    let has_text = texts.iter().any(|column| one[column.index] != column.absent_label());
-    has_text && texts.iter().all(|column| one[column.index] == other[column.index])
-}
-
-/// The items of both lists, in the edit's order unless only the standing list has moved any.
-fn arrange_slots(schema: &ItemSchema, base: &[Item], standing: &[Item], edited: &[Item]) -> Vec<ItemSlot> {
-    let mut ours = Vec::new();
-    for (index, origin) in trace_items(schema, base, standing).into_iter().enumerate() {
-        ours.push(ItemSlot { base: origin, standing: Some(index), edited: None });
-    }
-    let mut theirs = Vec::new();
-    for (index, origin) in trace_items(schema, base, edited).into_iter().enumerate() {
-        // Both may have added the item that the voters missed.
-        let is_added_alike = |item: &Item| *item == edited[index] || has_same_texts(schema, item, &edited[index]);
-        let is_same = |at: &usize| {
-            let slot: ItemSlot = ours[*at];
-            slot.edited.is_none() && slot.base == origin && (origin.is_some() || is_added_alike(&standing[*at]))
-        };
-        let partner = (0..ours.len()).find(is_same);
-        if let Some(partner) = partner {
-            ours[partner].edited = Some(index);
-        }
-        theirs.push(ItemSlot { base: origin, standing: partner, edited: Some(index) });
-    }
-
-    let has_moved = |slots: &[ItemSlot]| !slots.iter().filter_map(|slot| slot.base).is_sorted();
-    if has_moved(&ours) && !has_moved(&theirs) { interleave(ours, &theirs) } else { interleave(theirs, &ours) }
-}
-
-/// Puts each of the `others` that `slots` lacks after its predecessor.
-fn interleave(mut slots: Vec<ItemSlot>, others: &[ItemSlot]) -> Vec<ItemSlot> {
+/// The ids of `list`, and each further one of `others` after its predecessor.
+pub fn interleave_ids<'a>(
+    list: impl IntoIterator<Item = &'a ListedItem>,
+    others: impl IntoIterator<Item = &'a ListedItem>,
+) -> Vec<&'a str> {
+    let mut ids = Vec::from_iter(list.into_iter().map(|item| item.id.as_str()));
     let mut next = 0;
     for other in others {
-        match slots.iter().position(|slot| slot == other) {
-            Some(place) => next = place + 1,
-            None => {
-                slots.insert(next, *other);
-                next += 1;
-            }
+        let known = ids.iter().position(|id| *id == other.id);
+        if known.is_none() {
+            ids.insert(next, &other.id);
         }
+        next = known.unwrap_or(next) + 1;
     }
-    slots
+    ids
 }

@@ -15,6 +15,7 @@
 //! schema.
 
 mod align;
+mod ids;
 mod merge;
 mod read;
 mod score;
@@ -22,7 +23,8 @@ mod score;
 mod tests;
 mod vote;
 
-pub use merge::{Side, merge_lists, trace_items};
+pub use ids::{ListedItem, StatedId, inherit_ids, read_items};
+pub use merge::{Side, interleave_ids, merge_lists};
 pub(crate) use read::ListReader;
 pub use score::{ItemPair, match_items, measure_f1};
 pub use vote::{CastList, VotedItem, VotedList};

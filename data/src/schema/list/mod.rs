@@ -5,7 +5,7 @@ mod table;
 mod tests;
 mod written;
 
-pub use table::{DocumentKey, ItemProvenance, ItemShares, ListTable, is_disputed};
+pub use table::{DocumentKey, ID_COLUMN, ItemProvenance, ItemShares, ListTable, REVISION_COLUMN, is_disputed};
 pub use written::{MAX_ITEMS, WrittenItem, WrittenValue};
 
 use super::kinds::{PUNCTUATION_TOKENS, plain_text};

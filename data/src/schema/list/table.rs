@@ -8,15 +8,19 @@ use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// In an output of `label`, these say which row or item a line is, and which revision it was written from.
+pub const ID_COLUMN: &str = "quorum_id";
+pub const REVISION_COLUMN: &str = "quorum_revision";
 /// Before the item's own columns: its document, and its number there, from 1.
 const KEY_COLUMNS: [(&str, ColumnType); 3] =
     [("row", ColumnType::Whole), ("image", ColumnType::Text), ("item", ColumnType::Whole)];
 /// After them, in a file of labels.
-const PROVENANCE_COLUMNS: [(&str, ColumnType); 4] = [
+const PROVENANCE_COLUMNS: [(&str, ColumnType); 5] = [
     ("confidence", ColumnType::Real),
     ("disputed", ColumnType::Text),
     ("source", ColumnType::Text),
-    (ListTable::HASH, ColumnType::Text),
+    (ID_COLUMN, ColumnType::Text),
+    (REVISION_COLUMN, ColumnType::Text),
 ];
 /// Excel allows a sheet's name 31 characters, of which a number may need three.
 const LONGEST_NAME: usize = 28;
@@ -41,6 +45,9 @@ pub struct ItemProvenance<'a> {
     pub confidence: Option<f64>,
     /// A person's list has none.
     pub shares: Option<&'a ItemShares>,
+    /// One for each item.
+    pub ids: &'a [String],
+    pub revision: &'a str,
 }
 
 /// The shares of all voters' weight that the cells of a voted list have.
@@ -100,14 +107,6 @@ fn make_heading(list: &SchemaField, column: &str) -> String {
 impl ListTable {
     /// The name of the first sheet of a workbook with lists.
     pub const DOCUMENTS: &str = "documents";
-    /// The column that tells an old copy of a list from one in which a person has typed the old values again.
-    pub const HASH: &str = "list_hash";
-
-    /// It begins with a letter, so that no spreadsheet takes it for a number.
-    pub fn hash_items(items: &[Item]) -> String {
-        let text = Value::from(items).to_string();
-        format!("h{:.8}", blake3::hash(text.as_bytes()).to_hex().as_str())
-    }
 
     /// Its file beside the CSV file of the documents: `invoices.items.csv` for `invoices.csv`.
     pub fn locate_beside(&self, documents: &Path) -> PathBuf {
@@ -127,7 +126,6 @@ impl ListTable {
         items: &[Item],
         provenance: Option<ItemProvenance>,
     ) -> Vec<Map<String, Value>> {
-        let hash = Self::hash_items(items);
         let mut lines = Vec::new();
         for (at, item) in items.iter().enumerate() {
             let mut cells: Vec<Value> = vec![key.row.into(), key.image.clone().into(), (at + 1).into()];
@@ -144,7 +142,8 @@ impl ListTable {
                 cells.push(least.map_or(provenance.confidence, |least| least.to_string().parse().ok()).into());
                 cells.push((!disputed.is_empty()).then(|| disputed.join(", ")).into());
                 cells.push(provenance.source.into());
-                cells.push(hash.as_str().into());
+                cells.push(provenance.ids.get(at).cloned().into());
+                cells.push(provenance.revision.into());
             }
             let names = self.list_columns(provenance.is_some()).into_iter().map(|(name, _)| name.to_owned());
             lines.push(names.zip(cells).collect());

@@ -124,7 +124,15 @@ fn move_label(label: &KnownLabel, record: &Record, holds: bool) -> KnownLabel {
         // The new file has another place in the random draw.
         return KnownLabel { origin: Origin::Picked, ..moved };
     }
-    let mut rivals = vec![Version { answer: label.answer.clone(), place: Place::ReplacedFile }];
+    let mut rivals = vec![Version { place: Place::ReplacedFile, ..label.to_version() }];
     rivals.extend(label.rivals.iter().cloned());
-    KnownLabel { answer: None, as_text: None, skipped: true, origin: Origin::Alongside, rivals, ..moved }
+    KnownLabel {
+        answer: None,
+        as_text: None,
+        item_ids: Vec::new(),
+        skipped: true,
+        origin: Origin::Alongside,
+        rivals,
+        ..moved
+    }
 }

@@ -124,7 +124,11 @@ fn read_run(
         ..Source::default()
     };
     if let Some(file) = file {
-        let edits = file.edits(inputs, rows, &source.labels())?;
+        let edits = file.edits(inputs, rows, &source.labels());
+        edits.check()?;
+        edits.remove_retracted(&mut source.copies);
+        edits.remove_retracted(&mut source.decisions);
+        source.undone.extend(edits.retracted);
         source.file = run.labels_file().map(|path| path.display().to_string());
         source.cells = carry(edits.labels);
         notes.extend(edits.notes);

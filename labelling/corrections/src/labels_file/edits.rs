@@ -1,11 +1,11 @@
 //! Reads the cells that a person changed in a labels' file as corrections.
 
 use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes, refuse_formula};
-use super::lineage::{Descent, has_list_hash};
-use super::merge::LineEdit;
+use super::lineage::{Basis, Descent};
+use super::merge::{LineEdit, add_doubt};
+use super::revisions::CellText;
 use super::rewritten::may_become;
 use super::{LabelsFile, TracedLine};
-use crate::history::CellReading;
 use crate::stored_run::{RowIndex, RowKey, saved_at};
 use quorum_cluster::foreign::printable;
 use quorum_core::shell;
@@ -18,7 +18,7 @@ use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::{
     AnswersInUse, KnownLabel, NONE_OF_THESE, Origin, Place, Respellings, find_standing, strip_new_marker,
 };
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// What a person has changed since a review last read the file.
@@ -26,16 +26,56 @@ use std::sync::Arc;
 pub struct Edits {
     /// Each is merged with the label that stood.
     pub labels: Vec<KnownLabel>,
+    /// The labels whose cell was cleared, so that the voters decide again.
+    pub retracted: Vec<KnownLabel>,
     pub notes: Vec<String>,
+    /// Each names a changed cell that cannot be read. The others have been read all the same.
+    pub faults: Vec<String>,
     /// The changed cells with their texts. One without a text holds what was written again.
-    cells: Vec<(Descent, Option<String>)>,
-    /// The lines whose label was cleared, or marked as open.
+    cells: Vec<(Descent, Option<CellText>)>,
+    /// The lines in which a model's label was cleared, or marked as open.
     pub(super) cleared: BTreeSet<usize>,
+    /// For each line that is a list, the ids of its saved items.
+    pub(super) saved_ids: HashMap<usize, Vec<String>>,
     /// The lines whose change is no correction, for the notes.
     rewritten: Vec<usize>,
-    /// The corrections that an older copy of the file would show too.
-    reverted: Vec<usize>,
+    /// The answer that the file gives each row, which may have several lines.
+    answers: HashMap<String, Option<String>>,
     respellings: Respellings,
+}
+
+impl Edits {
+    /// # Errors
+    /// A changed cell is no answer, or two lines label one image differently.
+    pub fn check(&self) -> Result<(), PrepareError> {
+        self.faults.first().map_or(Ok(()), |fault| Err(PrepareError::Unfit(fault.clone())))
+    }
+
+    /// Takes the retracted labels out of `labels`.
+    pub fn remove_retracted(&self, labels: &mut Vec<KnownLabel>) {
+        let items = HashSet::<_>::from_iter(self.retracted.iter().map(|label| &label.item));
+        labels.retain(|label| !items.contains(&label.item));
+    }
+}
+
+/// How a line differs from what was written into it.
+#[derive(Default)]
+pub(super) struct LineChange {
+    pub typed: Option<CellText>,
+    /// The number of its cells that a program seems to have changed, and what it says if a person changed them.
+    pub rewritten: usize,
+    pub as_saved: Option<CellText>,
+    /// For a list.
+    pub saved_ids: Option<Vec<String>>,
+}
+
+/// What a line's text is read with.
+struct EditReader<'a> {
+    inputs: &'a RunInputs,
+    rows: &'a RowIndex,
+    vocabulary: Vocabulary<'a>,
+    known: &'a [KnownLabel],
+    standing: HashMap<&'a str, &'a KnownLabel>,
 }
 
 /// The answers that a changed cell is held against.
@@ -50,87 +90,104 @@ struct Vocabulary<'a> {
 
 impl LabelsFile {
     /// The corrections in the file. `known` has the run's labels so far, oldest first, placed by `rows`.
-    ///
-    /// # Errors
-    /// A changed cell is no answer, or two lines label one image differently.
-    pub fn edits(&self, inputs: &RunInputs, rows: &RowIndex, known: &[KnownLabel]) -> Result<Edits, PrepareError> {
-        let vocabulary = self.vocabulary(inputs);
-        let known = find_standing(known);
-        let saved = Some(saved_at(&self.path));
+    pub fn edits(&self, inputs: &RunInputs, rows: &RowIndex, known: &[KnownLabel]) -> Edits {
+        let reader =
+            EditReader { inputs, rows, vocabulary: self.vocabulary(inputs), known, standing: find_standing(known) };
         let mut edits = Edits::default();
-        let mut answers = HashMap::new();
-        let mut field_changes = self.find_field_changes(&mut edits.notes).map_err(PrepareError::Unfit)?;
+        let mut changes = self.find_changes(&reader, &mut edits.notes);
+        // A program rewrites all cells of a kind, so a single one may well be a person's work.
+        let is_lone = changes.values().flatten().map(|change| change.rewritten).sum::<usize>() == 1;
         for line in self.lines() {
-            let at = |why: String| {
-                let number = self.table.line_number(line.index);
-                PrepareError::Unfit(format!("{}, line {number}: {why}", shell::path(&self.path)))
-            };
-            let question = self.table.question(line.index);
-            let mut change = match field_changes.remove(&line.index) {
-                Some(change) => change,
-                None => self.find_change(&line, inputs, &vocabulary).map_err(at)?,
-            };
-            if self.table.may_lack_letters(line.index) {
-                change.discount_lost_letters(line.history.written.label.as_deref());
-            }
-            if let Some(question) = question {
-                change.check(question).map_err(at)?;
-            }
-            if change == CellChange::Rewritten {
-                edits.rewritten.push(line.index);
-            }
-            let text = if let CellChange::Typed(text) = change { Some(text) } else { None };
-            let last_text = line.history.last_reading().map(|reading| &reading.cell);
-            if text.as_ref() == last_text {
-                continue;
-            }
+            let change = changes.remove(&line.index).unwrap_or_else(|| Ok(LineChange::default()));
+            let read = change.and_then(|mut change| {
+                let last_text = self.find_reading(&line).map(|cell| cell.text);
+                change.as_saved.take_if(|cell| !is_lone && last_text.as_ref() != Some(&cell.text));
+                self.read_change(&line, change, &reader, &mut edits).map_err(|why| self.locate_fault(&line, &why))
+            });
+            edits.faults.extend(read.err());
+        }
 
-            let read = |text: &str, respellings: &mut Respellings| match question {
-                Some(question) => read_field_label(&line, question, text, inputs, rows),
-                None => read_label(&line, text, inputs, rows, &vocabulary, respellings),
-            };
-            let label = match &text {
-                Some(text) => read(text, &mut edits.respellings).map_err(at)?,
-                None => Some(restore_label(&line, question, rows)),
-            };
-            let Some(label) = label else {
-                edits.cleared.insert(line.index);
-                continue;
-            };
-            if *answers.entry(label.item.clone()).or_insert_with(|| label.answer.clone()) != label.answer {
-                return Err(at("an earlier line gives the same image another label; give both the same".into()));
-            }
-
-            let standing = known.get(label.item.as_str()).copied();
-            let last_read = last_text.and_then(|text| read(text, &mut Respellings::default()).ok().flatten());
-            let edit = LineEdit { line: &line, label, last_read, is_taken_back: text.is_none() };
-            if let Some(merged) = self.merge_edit(edit, standing) {
-                if text.is_some() && self.may_be_old_copy(&line, &merged) {
-                    edits.reverted.push(line.index);
-                }
-                // The time only ranks it among the labels of other runs.
-                edits
-                    .labels
-                    .push(KnownLabel { decided: saved.max(standing.and_then(|label| label.decided)), ..merged });
-            }
-            edits.cells.push((line.descent, text));
+        let saved = Some(saved_at(&self.path));
+        for label in &mut edits.labels {
+            label.is_from_file = true;
+            // The time only ranks it among the labels of other runs.
+            label.decided = saved.max(reader.standing.get(label.item.as_str()).and_then(|label| label.decided));
         }
         edits.notes.extend(self.notes(&edits));
         edits.notes.extend(self.table.warn_of_unread_parts());
-        Ok(edits)
+        edits
     }
 
-    /// Whether a label is back at an earlier one, with no provenance that shows the line to be new.
-    fn may_be_old_copy(&self, line: &TracedLine, label: &KnownLabel) -> bool {
-        let written = &line.history.written;
-        let source = written.source(&self.revisions.all[line.descent.revision].credit);
-        let was_written = self.revisions.all[..line.descent.revision].iter().any(|revision| {
-            let Some(history) = revision.cells.get(&line.descent.row) else { return false };
-            let old = &history.written;
-            let has_confidence = old.by_person || old.confidence == written.confidence;
-            old.label == label.answer && old.source(&revision.credit) == source && has_confidence
-        });
-        was_written && !has_list_hash(&self.table, line.index, written)
+    fn find_reading(&self, line: &TracedLine) -> Option<CellText> {
+        self.revisions.all[line.descent.revision].find_reading(line.descent.row)
+    }
+
+    fn locate_fault(&self, line: &TracedLine, why: &str) -> String {
+        format!("{}, line {}: {why}", shell::path(&self.path), self.table.line_number(line.index))
+    }
+
+    /// Adds to `edits` what follows from a line, unless that has been read before.
+    fn read_change(
+        &self,
+        line: &TracedLine,
+        change: LineChange,
+        reader: &EditReader,
+        edits: &mut Edits,
+    ) -> Result<(), String> {
+        let LineChange { typed, rewritten, as_saved, saved_ids } = change;
+        match saved_ids {
+            Some(ids) => drop(edits.saved_ids.insert(line.index, ids)),
+            None => edits.rewritten.extend((rewritten > 0).then_some(line.index)),
+        }
+        let text = as_saved.as_ref().or(typed.as_ref());
+        let last_text = self.find_reading(line);
+        let last_text = last_text.as_ref();
+        if text.map(|cell| &cell.text) == last_text.map(|cell| &cell.text) {
+            return Ok(());
+        }
+
+        let question = self.table.question(line.index);
+        let read = |cell: &CellText, respellings: &mut Respellings| {
+            let label = match question {
+                Some(question) => read_field_label(line, question, &cell.text, reader.inputs, reader.rows)?,
+                None => read_label(line, &cell.text, reader, respellings)?,
+            };
+            Ok::<_, String>(label.map(|label| KnownLabel { item_ids: cell.item_ids.clone(), ..label }))
+        };
+        let try_read = |cell: &CellText| read(cell, &mut Respellings::default()).ok().flatten();
+        let label = restore_label(line, question, reader.rows);
+        let standing = reader.standing.get(label.item.as_str()).copied();
+        let last_read = last_text.and_then(try_read);
+        let was_cleared = last_text.is_some() && last_read.is_none();
+        let is_taken_back = typed.is_none() && !(was_cleared && line.written.by_person);
+        let mut edit = LineEdit { line, label, last_read, is_taken_back };
+        let shows_standing = standing.is_some_and(|label| !label.skipped && label.answer == edit.find_base().answer);
+        if let Some(typed) = &typed {
+            match read(typed, &mut edits.respellings)? {
+                Some(label) => edit.label = label,
+                None if shows_standing && line.descent.basis == Basis::Named => {
+                    edits.retracted.extend(reader.known.iter().filter(|label| label.item == edit.label.item).cloned());
+                    edits.cells.push((line.descent, Some(typed.clone())));
+                    return Ok(());
+                }
+                None => {
+                    edits.cleared.insert(line.index);
+                    return Ok(());
+                }
+            }
+        }
+        let answer = &edit.label.answer;
+        if edits.answers.entry(edit.label.item.clone()).or_insert_with(|| answer.clone()) != answer {
+            return Err("an earlier line gives the same image another label; give both the same".into());
+        }
+
+        let is_edited = typed.is_some() || last_text.is_some();
+        let merged = if is_edited { self.merge_edit(edit, standing) } else { None };
+        let doubted =
+            as_saved.as_ref().and_then(try_read).and_then(|label| add_doubt(merged.as_ref().or(standing), label));
+        edits.labels.extend(doubted.or(merged));
+        edits.cells.push((line.descent, text.cloned()));
+        Ok(())
     }
 
     /// Saves the corrections in the run's journal, and that their cells have been read.
@@ -141,53 +198,78 @@ impl LabelsFile {
         if edits.cells.is_empty() {
             return Ok(());
         }
+        reviewed::retract(&self.dir, &edits.retracted)?;
         reviewed::append(&self.dir, initial, edits.labels.clone())?;
         for (descent, text) in &edits.cells {
-            let Some(history) = self.revisions.all[descent.revision].cells.get_mut(&descent.row) else { continue };
-            match text {
-                Some(text) => history.record(CellReading::from_text(text.clone())),
-                None => history.forget_readings(),
-            }
+            self.revisions.all[descent.revision].set_reading(descent.row, text.clone());
         }
         self.revisions.save(&self.dir)
     }
 
     fn vocabulary<'a>(&'a self, inputs: &'a RunInputs) -> Vocabulary<'a> {
         let listed = inputs.config.data.choices.iter().filter_map(|names| Some(names.first()?.as_str()));
-        let written = Vec::from_iter(self.lines().filter_map(|line| line.history.written.label.as_deref()));
+        let written = Vec::from_iter(self.lines().filter_map(|line| line.written.label.as_deref()));
         let mut in_use = AnswersInUse::count(written.iter().copied());
         for cell in self.lines().filter_map(|line| self.table.get(line.index, "label")) {
             if let Some(meant) = strip_new_marker(&cell) {
                 in_use.allow(meant);
             }
         }
-        let intact = self.lines().filter(|line| self.table.get(line.index, "label") == line.history.written.label);
+        let intact = self.lines().filter(|line| self.table.get(line.index, "label") == line.written.label);
         Vocabulary {
             in_use,
             answers: listed.chain(written).collect(),
-            intact: intact.filter_map(|line| line.history.written.label.as_deref()).collect(),
+            intact: intact.filter_map(|line| line.written.label.as_deref()).collect(),
         }
     }
 
-    /// With a schema, the change in each line. A field's whole column shows how its cells are to be read.
-    fn find_field_changes(&self, notes: &mut Vec<String>) -> Result<HashMap<usize, CellChange>, String> {
-        let mut columns = HashMap::<usize, Vec<TracedLine>>::new();
+    /// The change in each line. With a schema, a field's whole column shows how its cells are to be read.
+    fn find_changes(&self, reader: &EditReader, notes: &mut Vec<String>) -> HashMap<usize, Result<LineChange, String>> {
+        let mut columns = BTreeMap::<_, Vec<TracedLine>>::new();
         for line in self.lines() {
-            if let Some(question) = self.table.question(line.index) {
-                columns.entry(question.index).or_default().push(line);
-            }
+            columns.entry(self.table.question(line.index).map(|question| question.index)).or_default().push(line);
         }
         let mut changes = HashMap::new();
         for lines in columns.values() {
-            let Some(question) = self.table.question(lines[0].index) else { continue };
-            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, &line.history.written));
-            let found = match question.field.items() {
-                Some(schema) => self.find_list_changes(question, schema, lines, notes)?,
-                None => find_changes(question, &Vec::from_iter(cells), self.table.has_types()),
+            let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, line.written));
+            let judge_plain = |line: &TracedLine| {
+                let change = self.find_change(line, reader.inputs, &reader.vocabulary);
+                self.judge_cell(line, change.map_err(|why| self.locate_fault(line, &why))?)
             };
-            changes.extend(lines.iter().map(|line| line.index).zip(found));
+            let found = match self.table.question(lines[0].index).map(|question| (question, question.field.items())) {
+                Some((question, Some(schema))) => self.find_list_changes(question, schema, lines, notes),
+                Some((question, None)) => {
+                    let found = find_changes(question, &Vec::from_iter(cells), self.table.has_types());
+                    lines.iter().zip(found).map(|(line, change)| self.judge_cell(line, change)).collect()
+                }
+                None => lines.iter().map(judge_plain).collect(),
+            };
+            let is_changed =
+                |change: &LineChange| change.typed.is_some() || change.rewritten > 0 || change.saved_ids.is_some();
+            let found = lines.iter().map(|line| line.index).zip(found);
+            changes.extend(found.filter(|(_, change)| change.as_ref().map_or(true, is_changed)));
         }
-        Ok(changes)
+        changes
+    }
+
+    /// The change in a line that is one cell.
+    pub(super) fn judge_cell(&self, line: &TracedLine, mut change: CellChange) -> Result<LineChange, String> {
+        if self.table.may_lack_letters(line.index) {
+            change.discount_lost_letters(line.written.label.as_deref());
+        }
+        if let Some(question) = self.table.question(line.index) {
+            change.check(question).map_err(|why| self.locate_fault(line, &why))?;
+        }
+        let to_cell = |text: String| CellText { text, ..CellText::default() };
+        Ok(match change {
+            CellChange::Typed(text) => LineChange { typed: Some(to_cell(text)), ..LineChange::default() },
+            CellChange::Rewritten => {
+                let cell = ComparedCell::new(&self.table, line.index, line.written);
+                let as_saved = (!cell.text.is_empty() && !cell.is_rounded_by_program()).then(|| to_cell(cell.text));
+                LineChange { rewritten: 1, as_saved, ..LineChange::default() }
+            }
+            _ => LineChange::default(),
+        })
     }
 
     /// Without a schema, the change in a line.
@@ -201,7 +283,7 @@ impl LabelsFile {
             return Ok(CellChange::Typed(text));
         }
         let cell = self.table.get(line.index, "label");
-        let is_intact = cell.as_deref().map(str::trim) == line.history.written.label.as_deref().map(str::trim);
+        let is_intact = cell.as_deref().map(str::trim) == line.written.label.as_deref().map(str::trim);
         Ok(if is_intact { CellChange::None } else { CellChange::Rewritten })
     }
 
@@ -215,7 +297,7 @@ impl LabelsFile {
         if self.table.is_nested(line.index, "label") {
             return Err("a row has one label; write it as text".into());
         }
-        let written = line.history.written.label.as_deref().unwrap_or_default();
+        let written = line.written.label.as_deref().unwrap_or_default();
         let cell = strip_mark(&self.table.get(line.index, "label").unwrap_or_default()).trim().to_owned();
         let is_other_answer =
             cell != written && vocabulary.answers.contains(cell.as_str()) && vocabulary.intact.contains(written);
@@ -223,7 +305,7 @@ impl LabelsFile {
             return Ok(Some(cell));
         }
         let list = &inputs.config.data;
-        let written_id = line.history.written.label_id.as_deref().unwrap_or_default();
+        let written_id = line.written.label_id.as_deref().unwrap_or_default();
         let id = self.table.get(line.index, "label_id").filter(|_| self.has_ids);
         let Some(id) = id.filter(|id| !may_become(written_id, id)) else { return Ok(None) };
         let position = list.choice_ids.iter().position(|listed| may_become(listed, &id));
@@ -245,16 +327,14 @@ impl LabelsFile {
         let is_stray = |line: &usize| self.descents[*line].is_none() && self.table.get(*line, "label").is_some();
         let strays = Vec::from_iter((0..self.table.len()).filter(is_stray));
         let cleared = Vec::from_iter(edits.cleared.iter().copied());
-        let older = Vec::from_iter(self.lines().filter(|line| line.descent.may_be_typed).map(|line| line.index));
-        let corrections = count(edits.labels.len() as u64, "correction");
+        let decided = edits.labels.iter().filter(|label| !label.skipped).count();
+        let corrections = decided + BTreeSet::from_iter(edits.retracted.iter().map(|label| &label.item)).len();
         let is_outdated = self.lines().any(|line| line.descent.revision < self.revisions.published);
         let notes = [
             is_outdated.then(|| format!("{file} is an older copy, so only the cells that were changed in it count")),
-            (!edits.labels.is_empty()).then(|| format!("read {corrections} from {file}")),
+            (corrections > 0).then(|| format!("read {} from {file}", count(corrections as u64, "correction"))),
             edits.respellings.describe(),
             about(&edits.rewritten, REWRITTEN),
-            about(&older, "that an older copy had, which is no correction; if you mean it, write `new: ANSWER`"),
-            about(&edits.reverted, "changed back to an earlier label; check that this is no older copy"),
             about(&strays, "for no usable row of its run; no export or later output will have that"),
             about(
                 &cleared,
@@ -272,11 +352,10 @@ impl LabelsFile {
 fn read_label(
     line: &TracedLine,
     text: &str,
-    inputs: &RunInputs,
-    rows: &RowIndex,
-    vocabulary: &Vocabulary,
+    reader: &EditReader,
     respellings: &mut Respellings,
 ) -> Result<Option<KnownLabel>, String> {
+    let EditReader { inputs, rows, vocabulary, .. } = reader;
     let key = rows.find(line.key).unwrap_or(line.key);
     let record = make_record(key);
     if !vocabulary.answers.contains(text) {
@@ -320,7 +399,9 @@ fn read_field_label(
 fn restore_label(line: &TracedLine, question: Option<&Arc<FieldQuestion>>, rows: &RowIndex) -> KnownLabel {
     let key = rows.find(line.key).unwrap_or(line.key);
     let record = Record { field: question.cloned(), ..make_record(key) };
-    place_label(KnownLabel::new(&record, line.history.written.label.clone(), Origin::Picked), line, key)
+    let written = line.written;
+    let label = KnownLabel::new(&record, written.label.clone(), Origin::Picked);
+    place_label(KnownLabel { item_ids: written.item_ids.clone(), ..label }, line, key)
 }
 
 fn make_record(key: &RowKey) -> Record {
@@ -339,7 +420,7 @@ fn place_label(label: KnownLabel, line: &TracedLine, key: &RowKey) -> KnownLabel
         image_hash: key.image_hash.clone(),
         origin: Origin::Picked,
         place: Place::Sheet,
-        shown: line.history.written.label.clone(),
+        shown: line.written.label.clone(),
         ..label
     }
 }

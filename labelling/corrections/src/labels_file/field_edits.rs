@@ -28,6 +28,12 @@ impl<'a> ComparedCell<'a> {
         let text = table.get(line, "label").unwrap_or_default().trim().to_owned();
         Self { written: written.label.as_deref(), text, blank_label: table.get(line, BLANK_LABEL) }
     }
+
+    /// Whether it has lost digits in a way that nobody types, as in `4.00638E+12`.
+    pub fn is_rounded_by_program(&self) -> bool {
+        let rounding = find_rounding(self.written.unwrap_or_default(), &self.text);
+        matches!(rounding, Some(Rounding::Float | Rounding::Exponent))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]

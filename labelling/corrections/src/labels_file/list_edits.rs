@@ -1,63 +1,64 @@
 //! Tells which lists a person has changed. Each column of their items is compared as a field's column is.
 
+use super::edits::LineChange;
 use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes, may_be_unchanged};
+use super::lineage::Basis;
+use super::revisions::CellText;
 use super::{LabelsFile, TracedLine};
 use crate::labels_table::lists::SavedItem;
 use quorum_cluster::foreign::printable;
 use quorum_core::shell;
 use quorum_core::text::count;
-use quorum_data::schema::{FieldQuestion, Item, ItemSchema, ListTable};
+use quorum_data::schema::{ColumnFormat, FieldQuestion, Item, ItemSchema, ListTable};
 use quorum_votes::known::read_item_cell;
+use quorum_votes::lists::{ListedItem, StatedId, inherit_ids};
 
 /// One document's items in the file, beside those that were written.
-pub(super) struct ComparedList {
-    written: Vec<Item>,
+struct ComparedList {
+    written: Vec<ListedItem>,
     saved: Vec<SavedItem>,
+    /// One for each of `saved`.
+    ids: Vec<String>,
 }
 
 impl ComparedList {
-    pub fn new(schema: &ItemSchema, written: Option<&str>, saved: Vec<SavedItem>) -> Self {
-        Self { written: schema.read_label(written.unwrap_or_default()), saved }
+    fn new(schema: &ItemSchema, written: Vec<ListedItem>, saved: Vec<SavedItem>) -> Self {
+        let read = |item: &SavedItem| -> Item {
+            // A line without an id may be one that a spreadsheet has only reformatted.
+            let is_same = |old: &&ListedItem| {
+                schema.columns().iter().all(|column| may_be_unchanged(column, &compare_cell(item, Some(old), column)))
+            };
+            if let Some(old) = written.iter().filter(|_| item.id == StatedId::Unknown).find(is_same) {
+                return old.cells.clone();
+            }
+            let cells = schema.columns().iter().zip(&item.texts);
+            cells.map(|(column, text)| column.read(text, ColumnFormat::OWN).unwrap_or_else(|| text.clone())).collect()
+        };
+        let stated = Vec::from_iter(saved.iter().map(|item| item.id.clone()));
+        let ids = inherit_ids(schema, &written, &Vec::from_iter(saved.iter().map(read)), &stated);
+        Self { written, saved, ids }
     }
 
     fn compare_cells<'a>(&'a self, column: &'a FieldQuestion) -> impl Iterator<Item = ComparedCell<'a>> {
-        self.saved.iter().map(|item| self.compare_cell(item, item.index, column))
+        let find_written = |id: &String| self.written.iter().find(|old| old.id == *id);
+        self.saved.iter().zip(&self.ids).map(move |(item, id)| compare_cell(item, find_written(id), column))
     }
 
-    /// A cell beside that of the written item with this `index`.
-    fn compare_cell(&self, item: &SavedItem, index: Option<usize>, column: &FieldQuestion) -> ComparedCell<'_> {
-        ComparedCell {
-            written: index.and_then(|index| self.written.get(index)).map(|old| old[column.index].as_str()),
-            text: item.texts[column.index].clone(),
-            blank_label: Some(column.absent_label().to_owned()),
-        }
+    /// The list with these cells in its saved lines, unless that is the one that was written.
+    fn to_text(&self, schema: &ItemSchema, items: &[Item]) -> Option<CellText> {
+        let is_written = |id: &String, item: &Item| self.written.iter().any(|old| old.id == *id && old.cells == *item);
+        let kept = self.ids.iter().zip(items).filter(|(id, item)| !schema.is_blank(item) || is_written(id, item));
+        let (item_ids, items): (_, Vec<_>) = kept.map(|(id, item)| (id.clone(), item.clone())).unzip();
+        let is_changed = !items.iter().eq(self.written.iter().map(|old| &old.cells));
+        is_changed.then(|| CellText { text: schema.write_label(&items), item_ids })
     }
+}
 
-    /// The index of the written item that this one was. Its own may be another's, if the items were numbered again.
-    fn trace_item(&self, schema: &ItemSchema, item: &SavedItem) -> Option<usize> {
-        let columns = schema.columns();
-        let mut nearest_first = Vec::from_iter(0..self.written.len());
-        nearest_first.sort_by_key(|index| index.abs_diff(item.index.unwrap_or_default()));
-        let mut best = item.index;
-        let mut most = columns.len() / 2;
-        for index in nearest_first {
-            let is_same =
-                |column: &FieldQuestion| may_be_unchanged(column, &self.compare_cell(item, Some(index), column));
-            let same = columns.iter().filter(|column| is_same(column)).count();
-            if same == columns.len() {
-                return Some(index);
-            }
-            if same > most && item.index.is_some() {
-                most = same;
-                best = Some(index);
-            }
-        }
-        best
-    }
-
-    pub fn may_be_unchanged(&self, schema: &ItemSchema) -> bool {
-        let is_same = |column: &FieldQuestion| self.compare_cells(column).all(|cell| may_be_unchanged(column, &cell));
-        self.saved.len() == self.written.len() && schema.columns().iter().all(|column| is_same(column))
+fn compare_cell<'a>(item: &SavedItem, written: Option<&'a ListedItem>, column: &FieldQuestion) -> ComparedCell<'a> {
+    ComparedCell {
+        written: written.map(|old| old.cells[column.index].as_str()),
+        text: item.texts[column.index].clone(),
+        blank_label: Some(column.absent_label().to_owned()),
     }
 }
 
@@ -69,50 +70,59 @@ impl LabelsFile {
         schema: &ItemSchema,
         lines: &[TracedLine],
         notes: &mut Vec<String>,
-    ) -> Result<Vec<CellChange>, String> {
+    ) -> Vec<Result<LineChange, String>> {
         let name = format!("the list `{}` of {}", question.name(), shell::path(&self.path));
         let has_types = self.table.has_types();
         let lists = Vec::from_iter(lines.iter().map(|line| self.read_list(schema, line)));
         let may_lack_letters = lines.first().is_some_and(|line| self.table.may_lack_letters(line.index));
-        let found = compare_lists(schema, &Vec::from_iter(lists.iter().flatten()), has_types, may_lack_letters)
-            .map_err(|why| format!("{name}, {why}"))?;
-        if let Some(first) = found.rewritten.first() {
-            let cells = count(found.rewritten.len() as u64, "cell");
+        let read = read_items(schema, &Vec::from_iter(lists.iter().flatten()), has_types, may_lack_letters);
+        let rewritten = Vec::from_iter(read.iter().flat_map(|item| &item.rewritten));
+        if let Some(first) = rewritten.first() {
+            let cells = count(rewritten.len() as u64, "cell");
             notes.push(format!("warning: {name} has {cells}, first on {first}, {REWRITTEN}"));
         }
 
-        let mut found = found.changes.into_iter();
+        let mut rest = &read[..];
         let mut changes = Vec::new();
         let mut missing = Vec::new();
         for (line, list) in lines.iter().zip(&lists) {
-            let cell = ComparedCell::new(&self.table, line.index, &line.history.written);
-            let says_empty = ["0", question.absent_label()].contains(&cell.text.as_str());
-            let change = match list.as_ref().and_then(|_| found.next()) {
-                Some(CellChange::None) if cell.written.is_none() && says_empty => {
-                    CellChange::Typed(question.absent_label().to_owned())
-                }
-                Some(CellChange::Typed(_)) if line.descent.may_be_missing && !says_empty => {
-                    missing.push(line.key.name());
-                    CellChange::None
-                }
-                Some(change) => change,
-                None => find_changes(question, &[cell], has_types).remove(0),
+            let cell = ComparedCell::new(&self.table, line.index, line.written);
+            let Some(list) = list else {
+                changes.push(self.judge_cell(line, find_changes(question, &[cell], has_types).remove(0)));
+                continue;
             };
-            if let Some(doubt) = list.as_ref().and_then(|list| self.find_doubt(line, list, &change)) {
+            let items = rest.split_off(..list.saved.len()).unwrap_or_default();
+            if let Some(fault) = items.iter().find_map(|item| item.fault.as_ref()) {
+                changes.push(Err(format!("{name}, {fault}")));
+                continue;
+            }
+            let to_text = |select: fn(&ReadItem) -> &Item| {
+                list.to_text(schema, &Vec::from_iter(items.iter().map(select).cloned()))
+            };
+            let mut typed = to_text(|item| &item.cells);
+            let says_empty = ["0", question.absent_label()].contains(&cell.text.as_str());
+            if typed.is_none() && cell.written.is_none() && says_empty {
+                typed = Some(CellText { text: question.absent_label().to_owned(), ..CellText::default() });
+            } else if line.descent.basis != Basis::Named && list.saved.is_empty() && !says_empty {
+                missing.extend(typed.take().map(|_| line.key.name()));
+            }
+            if let Some(doubt) = self.find_doubt(line, list, typed.is_some()) {
                 notes.push(format!("warning: {name}, line {}: {doubt}", self.table.line_number(line.index)));
             }
-            changes.push(change);
+            let rewritten = items.iter().map(|item| item.rewritten.len()).sum();
+            let as_saved = if rewritten > 0 { to_text(|item| &item.as_saved) } else { None };
+            changes.push(Ok(LineChange { typed, rewritten, as_saved, saved_ids: Some(list.ids.clone()) }));
         }
         if let Some(first) = missing.first() {
             notes.push(format!(
-                "warning: {name} lacks the items of {}, such as `{}`, as an older copy would, so they are kept; to \
+                "warning: {name} is an older copy that lacks the items of {}, such as `{}`, so they are kept; to \
                  remove them, also write 0 in the document's cell `{}`",
                 count(missing.len() as u64, "document"),
                 printable(first, 80),
                 question.name()
             ));
         }
-        Ok(changes)
+        changes
     }
 
     /// `None` if the line has something else in place of its list.
@@ -120,16 +130,12 @@ impl LabelsFile {
         let from_json =
             || SavedItem::from_json(schema, &self.table.get(line.index, "label")?, self.table.line_number(line.index));
         let saved = self.table.list_items(line.index).or_else(from_json)?;
-        let mut list = ComparedList::new(schema, line.history.written.label.as_deref(), saved);
-        for at in 0..list.saved.len() {
-            list.saved[at].index = list.trace_item(schema, &list.saved[at]);
-        }
-        Some(list)
+        Some(ComparedList::new(schema, line.written.to_version().list_items(schema), saved))
     }
 
     /// What the person may not have meant.
-    fn find_doubt(&self, line: &TracedLine, list: &ComparedList, change: &CellChange) -> Option<&'static str> {
-        if *change != CellChange::None && line.history.written.confidence == Some(0.0) {
+    fn find_doubt(&self, line: &TracedLine, list: &ComparedList, is_changed: bool) -> Option<&'static str> {
+        if is_changed && line.written.confidence == Some(0.0) {
             return Some("it had a cell that no voter could read; if you left that blank, it now counts as absent");
         }
         let cell = self.table.list_items(line.index).and(self.table.get(line.index, "label"))?;
@@ -140,46 +146,43 @@ impl LabelsFile {
     }
 }
 
-struct ListChanges {
-    /// One for each list.
-    changes: Vec<CellChange>,
+/// What a saved line of a list means.
+#[derive(Clone, Default)]
+struct ReadItem {
+    cells: Item,
     /// The places of the cells that keep their label, because a program seems to have changed them.
     rewritten: Vec<String>,
+    /// Its cells if a person has typed those after all.
+    as_saved: Item,
+    /// It begins with the place of a cell that has no value.
+    fault: Option<String>,
 }
 
-/// The error begins with the place of a cell that has no value.
-fn compare_lists(
-    schema: &ItemSchema,
-    lists: &[&ComparedList],
-    has_types: bool,
-    may_lack_letters: bool,
-) -> Result<ListChanges, String> {
+/// All saved lines of the `lists`, in order.
+fn read_items(schema: &ItemSchema, lists: &[&ComparedList], has_types: bool, may_lack_letters: bool) -> Vec<ReadItem> {
     let saved = Vec::from_iter(lists.iter().flat_map(|list| &list.saved));
-    let mut items = vec![Item::new(); saved.len()];
-    let mut rewritten = Vec::new();
+    let mut items = vec![ReadItem::default(); saved.len()];
     for column in schema.columns() {
         let cells = Vec::from_iter(lists.iter().flat_map(|list| list.compare_cells(column)));
         for (at, mut change) in find_changes(column, &cells, has_types).into_iter().enumerate() {
             let place = || format!("line {} in `{}`", saved[at].line_number, printable(&column.name(), 80));
+            let item = &mut items[at];
             if may_lack_letters {
                 change.discount_lost_letters(cells[at].written);
             }
-            if change == CellChange::Rewritten {
-                rewritten.push(place());
-            }
-            items[at].push(read_cell(column, &cells[at], change).map_err(|why| format!("{}: {why}", place()))?);
+            let is_rewritten = change == CellChange::Rewritten;
+            item.rewritten.extend(is_rewritten.then(place));
+            let label = read_cell(column, &cells[at], change).unwrap_or_else(|why| {
+                item.fault.get_or_insert(format!("{}: {why}", place()));
+                String::new()
+            });
+            let may_be_typed = is_rewritten && !cells[at].is_rounded_by_program();
+            let as_saved = may_be_typed.then(|| read_item_cell(column, &cells[at].text).ok()).flatten();
+            item.as_saved.push(as_saved.unwrap_or_else(|| label.clone()));
+            item.cells.push(label);
         }
     }
-
-    let mut items = items.into_iter();
-    let compare = |list: &&ComparedList| {
-        let mut present = Vec::from_iter(items.by_ref().take(list.saved.len()));
-        if present != list.written {
-            present.retain(|item| !schema.is_blank(item));
-        }
-        if present == list.written { CellChange::None } else { CellChange::Typed(schema.write_label(&present)) }
-    };
-    Ok(ListChanges { changes: lists.iter().map(compare).collect(), rewritten })
+    items
 }
 
 fn read_cell(column: &FieldQuestion, cell: &ComparedCell, change: CellChange) -> Result<String, String> {

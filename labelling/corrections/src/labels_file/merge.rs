@@ -1,5 +1,6 @@
 //! Finds what the sheet showed before a cell was changed, and merges the change with the label that stands.
 
+use super::lineage::Basis;
 use super::{LabelsFile, TracedLine};
 use quorum_votes::known::{Edit, KnownLabel, Place, Version};
 use quorum_votes::lists::Side;
@@ -14,51 +15,63 @@ pub(super) struct LineEdit<'a> {
     pub is_taken_back: bool,
 }
 
+impl LineEdit<'_> {
+    /// What the cell showed before.
+    pub fn find_base(&self) -> Version {
+        self.last_read.as_ref().map_or_else(|| self.line.written.to_version(), KnownLabel::to_version)
+    }
+}
+
 impl LabelsFile {
     /// The decision that follows from an edit, unless it changes nothing.
     pub(super) fn merge_edit(&self, edit: LineEdit, standing: Option<&KnownLabel>) -> Option<KnownLabel> {
+        let base = edit.find_base();
         let LineEdit { line, label, last_read, is_taken_back } = edit;
-        let written = &line.history.written;
+        if line.descent.basis != Basis::Named && line.descent.has_varied {
+            // The cell may be from any revision.
+            return add_doubt(standing, label);
+        }
+        let written = line.written;
         let showed_standing = standing.is_some_and(|standing| standing.skipped || standing.answer == written.label);
-        let edit = Edit {
-            base: last_read.as_ref().map_or(written.label.as_deref(), |read| read.answer.as_deref()),
-            label,
-            has_seen_rivals: written.conflict.is_some() && showed_standing,
-            items: self.table.question(line.index).and_then(|question| question.field.items()),
-        };
+        let items = self.table.question(line.index).and_then(|question| question.field.items());
+        let edit = Edit { base, label, has_seen_rivals: written.conflict.is_some() && showed_standing, items };
 
         let Some(standing) = standing else {
             let mut label = edit.label.clone();
             // The sheet still shows corrections that have been undone.
-            let shows_undone = written.by_person || last_read.is_some();
-            if let Some(voted) = self.last_by_models(line).label.filter(|_| shows_undone && edit.items.is_some()) {
-                label.answer = edit.apply(Some(&voted), Side::Edit);
+            let voted = self.last_by_models(line).to_version();
+            if (written.by_person || last_read.is_some()) && items.is_some() && voted.answer.is_some() {
+                label.set_answer(edit.apply(&voted, Side::Edit));
             }
             return (!is_taken_back).then_some(label);
         };
 
         let mut merged = edit.merge_into(standing);
         if last_read.is_some() && line.descent.revision < self.revisions.published {
-            // Only a person can tell a sheet that has stayed open from a copy from before its last edit.
-            let as_open_sheet = Version { answer: merged.answer.clone(), place: Place::Sheet };
-            let as_copy = Edit { base: written.label.as_deref(), ..edit }.merge_into(standing);
-            if as_copy.answer != merged.answer {
-                merged = as_copy;
-                merged.add_rival(as_open_sheet);
-            }
-        } else if last_read.is_none() && edit.items.is_none() {
+            // Only a person can tell a value that was typed back from a copy of the file from before that edit.
+            let as_typed_back = Version { place: Place::OutdatedSheet, ..merged.to_version() };
+            let mut label = edit.label.clone();
+            let since_written = Edit { base: written.to_version(), label: label.clone(), ..edit };
+            label.set_answer(since_written.apply(&edit.base, Side::Edit));
+            merged = Edit { label, ..edit }.merge_into(standing);
+            merged.add_rival(as_typed_back);
+        } else if last_read.is_none() && items.is_none() {
             // `new:` before the written label insists on it.
-            merged.add_rival(Version { answer: edit.label.answer, place: Place::Sheet });
-            if standing.find_place() == Place::Review && self.may_have_shown_other_label(line) {
-                merged.add_rival(Version { answer: standing.answer.clone(), place: Place::Review });
-            }
+            merged.add_rival(edit.label.to_version());
         }
         (!merged.repeats(standing)).then_some(merged)
     }
+}
 
-    /// Whether the sheet may have been open since before the line got its label, which the edit has typed over.
-    fn may_have_shown_other_label(&self, line: &TracedLine) -> bool {
-        let older = line.descent.tied_revision.and_then(|tied| self.revisions.all[tied].cells.get(&line.descent.row));
-        older.is_some_and(|older| older.written.label != line.history.written.label)
-    }
+/// Keeps the label that stands, or the voters', and makes the `doubtful` one its rival. `None` if it is none.
+pub(super) fn add_doubt(standing: Option<&KnownLabel>, doubtful: KnownLabel) -> Option<KnownLabel> {
+    let rival = doubtful.to_version();
+    let Some(standing) = standing else {
+        let mut skip = KnownLabel { skipped: true, as_text: None, rivals: vec![rival], ..doubtful };
+        skip.set_answer(Version::default());
+        return Some(skip);
+    };
+    let mut label = KnownLabel { place: standing.find_place(), origin: doubtful.origin, ..standing.clone() };
+    label.add_rival(rival);
+    (!label.repeats(standing)).then_some(label)
 }

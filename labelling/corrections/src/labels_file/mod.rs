@@ -1,6 +1,5 @@
 //! The file that `quorum label` wrote beside its run: reads what a person changed in it, and updates it in place.
 
-mod base;
 mod edits;
 mod field_edits;
 mod lineage;
@@ -10,6 +9,7 @@ mod revisions;
 mod rewritten;
 mod update;
 
+pub use super::labels_table::MARKS;
 pub use super::labels_table::by_field::{
     field_columns, join_cells, name_runner_up_column, runner_up_columns, show_runner_up,
 };
@@ -18,14 +18,13 @@ pub use super::labels_table::own_parts::{DISPUTED, WrittenFile, carry_own_parts}
 pub use super::labels_table::workbook::MAX_WORKBOOK_BYTES;
 pub use super::paths::{find_run, run_beside};
 pub use edits::Edits;
-pub use revisions::{REVISIONS, Revisions};
+pub use revisions::{REVISIONS, Revisions, make_row_id, name_revision};
 pub use rewritten::may_become;
 
-use super::history::CellHistory;
 use super::labels_table::Table;
 use super::paths::file_beside;
 use super::stored_run::{RowKey, StoredRun};
-use lineage::Descent;
+use lineage::{Basis, Descent};
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_store::ledger::SAMPLE_ONLY;
@@ -59,7 +58,7 @@ struct TracedLine<'a> {
     index: usize,
     descent: Descent,
     key: &'a RowKey,
-    history: &'a CellHistory<Cells>,
+    written: &'a Cells,
 }
 
 impl LabelsFile {
@@ -94,12 +93,22 @@ impl LabelsFile {
         }))
     }
 
+    /// Whether a line lacks its revision, as all do that release 0.5 or an earlier one wrote.
+    pub fn lacks_marks(&self) -> bool {
+        self.lines().any(|line| line.descent.basis == Basis::Unnamed)
+    }
+
+    /// Whether it shows any decision of a person, which may have been undone since.
+    pub fn shows_decisions(&self) -> bool {
+        self.lines().any(|line| line.written.by_person)
+    }
+
     /// The lines that are about a row of the run.
     fn lines(&self) -> impl Iterator<Item = TracedLine<'_>> {
         self.descents.iter().enumerate().filter_map(|(index, descent)| {
             let descent = (*descent)?;
-            let history = &self.revisions.all[descent.revision].cells[&descent.row];
-            Some(TracedLine { index, descent, key: &self.revisions.rows[descent.row], history })
+            let written = &self.revisions.all[descent.revision].cells[&descent.row];
+            Some(TracedLine { index, descent, key: &self.revisions.rows[descent.row], written })
         })
     }
 }

@@ -1,13 +1,11 @@
 //! What each revision of a labels' file held when it was written. Only a cell that differs from that is a person's.
 
-use crate::history::{CellHistory, CellReading};
 use crate::labels_table::cells::Cells;
 use crate::stored_run::{RowIndex, RowKey, StoredRun};
 use quorum_store::opening::PrepareError;
 use quorum_store::rundir::journal::{read_lines, write_lines};
 use quorum_votes::teacher_answer::FinalLabel;
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -16,48 +14,57 @@ pub const REVISIONS: &str = "revisions.json";
 /// The first revision is kept, and this many of the newest.
 const KEPT: usize = 32;
 
-#[derive(PartialEq, Deserialize)]
-#[serde(from = "StoredRevision")]
+/// Its maps are by index in [`Revisions::rows`].
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct Revision {
+    /// Empty if a release before 0.6 wrote it.
+    #[serde(default)]
+    pub name: String,
     pub credit: String,
-    /// By index in [`Revisions::rows`].
-    pub cells: BTreeMap<usize, CellHistory<Cells>>,
-}
-
-/// A revision as [`REVISIONS`] holds it. Few cells are ever edited, so their readings stand apart.
-#[derive(Deserialize)]
-struct StoredRevision {
-    credit: String,
-    cells: BTreeMap<usize, Cells>,
-    /// The text that was read last from each edited cell.
+    pub cells: BTreeMap<usize, Cells>,
+    /// What was read last from each cell that a person has changed, and the ids of its items.
     taken: BTreeMap<usize, String>,
+    #[serde(default)]
+    taken_ids: BTreeMap<usize, Vec<String>>,
 }
 
-impl From<StoredRevision> for Revision {
-    fn from(mut stored: StoredRevision) -> Self {
-        let mut cells = BTreeMap::new();
-        for (row, written) in stored.cells {
-            let mut history = CellHistory::new(written);
-            if let Some(text) = stored.taken.remove(&row) {
-                history.record(CellReading::from_text(text));
-            }
-            cells.insert(row, history);
+#[derive(Clone, Default)]
+pub(super) struct CellText {
+    pub text: String,
+    /// For a list: the id of each item.
+    pub item_ids: Vec<String>,
+}
+
+impl Revision {
+    pub fn find_reading(&self, row: usize) -> Option<CellText> {
+        let text = self.taken.get(&row)?.clone();
+        Some(CellText { text, item_ids: self.taken_ids.get(&row).cloned().unwrap_or_default() })
+    }
+
+    /// `None` says that the cell holds what was written again.
+    pub fn set_reading(&mut self, row: usize, reading: Option<CellText>) {
+        self.taken.remove(&row);
+        self.taken_ids.remove(&row);
+        if let Some(CellText { text, item_ids }) = reading {
+            self.taken.insert(row, text);
+            self.taken_ids.insert(row, item_ids);
         }
-        Self { credit: stored.credit, cells }
     }
 }
 
-/// Writes a [`StoredRevision`] without copying the cells.
-impl Serialize for Revision {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let written = BTreeMap::from_iter(self.cells.iter().map(|(row, history)| (row, &history.written)));
-        let taken = self.cells.iter().filter_map(|(row, history)| Some((row, &history.last_reading()?.cell)));
-        let mut stored = serializer.serialize_struct("StoredRevision", 3)?;
-        stored.serialize_field("credit", &self.credit)?;
-        stored.serialize_field("cells", &written)?;
-        stored.serialize_field("taken", &BTreeMap::from_iter(taken))?;
-        stored.end()
-    }
+/// The name of the revision that has these cells, each with its row's number. Their order does not matter.
+pub fn name_revision<'a>(cells: impl Iterator<Item = (u64, &'a Cells)>) -> String {
+    let hash = |cell: (u64, &Cells)| {
+        let digest = blake3::hash(&serde_json::to_vec(&cell).unwrap_or_default());
+        digest.as_bytes().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    };
+    format!("r{:012x}", cells.map(hash).fold(0, u64::wrapping_add) >> 16)
+}
+
+/// The id of the line that has this cell. It outlasts renaming and reordering. A schema's cells share their line.
+pub fn make_row_id(item: &str, image_hash: Option<&str>, has_schema: bool) -> Option<String> {
+    let digest = if has_schema { image_hash?.trim_start_matches("img-") } else { item };
+    Some(format!("k{digest:.12}"))
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -91,7 +98,7 @@ impl Revisions {
         let line = |(row, answer)| Some((run.rows.by_row(row)?.clone(), Cells::new(&answer, &run.config.data)));
         let credit = run.history.fusion().map(|fusion| fusion.credit()).unwrap_or_default();
         let mut revisions = Self::default();
-        revisions.push(credit, run.pooled()?.into_iter().filter_map(line).collect());
+        revisions.push(String::new(), credit, Vec::from_iter(run.pooled()?.into_iter().filter_map(line)).into_iter());
         Ok(revisions)
     }
 
@@ -113,7 +120,7 @@ impl Revisions {
     pub fn list_model_labels(&self, rows: &RowIndex) -> Vec<(u64, FinalLabel)> {
         let mut labels = Vec::new();
         for (&index, cell) in self.all.get(self.published).into_iter().flat_map(|revision| &revision.cells) {
-            let Cells { label, confidence, by_person, fits_nothing, .. } = cell.written.clone();
+            let Cells { label, confidence, by_person, fits_nothing, .. } = cell.clone();
             if let Some(key) = rows.find(&self.rows[index]).filter(|_| !by_person && (label.is_some() || fits_nothing))
             {
                 let confidence = confidence.unwrap_or(1.0) as f32;
@@ -124,15 +131,10 @@ impl Revisions {
     }
 
     /// Adds a revision, which [`Self::publish`] then writes.
-    pub fn push(&mut self, credit: String, lines: Vec<(RowKey, Cells)>) {
-        self.push_each(credit, lines.into_iter());
-    }
-
-    /// As [`Self::push`], without holding the lines twice.
-    pub fn push_each(&mut self, credit: String, lines: impl ExactSizeIterator<Item = (RowKey, Cells)>) {
+    pub fn push(&mut self, name: String, credit: String, lines: impl ExactSizeIterator<Item = (RowKey, Cells)>) {
         // The index of each key, sorted by its row's number.
         let mut indices = BTreeSet::from_iter(self.rows.iter().map(|key| key.row).zip(0..));
-        let mut revision = Revision { credit, cells: BTreeMap::new() };
+        let mut revision = Revision { name, credit, ..Revision::default() };
         self.rows.reserve_exact(lines.len().saturating_sub(self.rows.len()));
         for (key, cells) in lines {
             let mut same_number = indices.range((key.row, 0)..=(key.row, usize::MAX)).map(|&(_, index)| index);
@@ -141,9 +143,13 @@ impl Revisions {
                 indices.insert((key.row, index));
                 self.rows.push(key);
             }
-            revision.cells.insert(index, CellHistory::new(cells));
+            revision.cells.insert(index, cells);
         }
-        if self.all.last() != Some(&revision) {
+        let is_repeated = self.all.last().is_some_and(|last| {
+            let has_same_marks = last.name == revision.name && last.credit == revision.credit;
+            last.taken.is_empty() && has_same_marks && last.cells.keys().eq(revision.cells.keys())
+        });
+        if !is_repeated {
             self.all.push(revision);
         }
         if self.all.len() > KEPT + 1 && self.published > 1 {

@@ -1,15 +1,20 @@
 //! Writes new labels into a labels' file. Its order, its other columns and the lines that a person added stay.
 
-use super::{Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine, note_conflicts, show_runner_up};
+use super::{
+    Cells, Edits, LabelsFile, NO_ANSWER_FITS, TracedLine, make_row_id, name_revision, note_conflicts, show_runner_up,
+};
 use crate::decisions::last_decisions;
 use crate::stored_run::{RowIndex, RowKey};
 use quorum_core::shell;
-use quorum_data::schema::{ItemProvenance, ItemShares};
+use quorum_data::schema::{ID_COLUMN, ItemProvenance, ItemShares, REVISION_COLUMN};
 use quorum_store::opening::PrepareError;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::known::KnownLabel;
 use quorum_votes::pool::Labelled;
 use std::collections::{HashMap, HashSet};
+
+/// In the run directory: a copy of each file that an update has replaced.
+const REPLACED: &str = "replaced";
 
 /// What becomes of a line.
 struct Change {
@@ -44,11 +49,12 @@ impl LabelsFile {
         for line in self.lines() {
             let now = rows.find(line.key);
             let answer = now.and_then(|now| answers.get(&now.row));
-            let cells = match (answer, known.get(line.key.item.as_str())) {
+            let mut cells = match (answer, known.get(line.key.item.as_str())) {
                 (Some(answer), _) => Cells::new(answer, list),
                 (None, Some(label)) => Cells::decided(label.answer.as_deref(), list),
                 (None, None) => self.last_by_models(&line),
             };
+            cells.name_items(known.get(now.unwrap_or(line.key).item.as_str()).copied());
             let renamed = now.filter(|now| has_line.insert(now.row));
             let names = renamed.unwrap_or(line.key);
             changes.push(Change {
@@ -57,23 +63,26 @@ impl LabelsFile {
                 is_renamed: renamed.is_some(),
                 runner_up: answer.and_then(|answer| answer.runner_up()).map(str::to_owned),
                 item_shares: answer.and_then(|answer| answer.find_standing_shares().cloned()),
-                stays_cleared: edits.cleared.contains(&line.index)
-                    && (!cells.by_person || cells == line.history.written),
+                stays_cleared: edits.cleared.contains(&line.index) && !cells.by_person,
                 cells,
             });
         }
         let credit = labelled.fusion.as_ref().map(|fusion| fusion.credit()).unwrap_or_default();
-        changes.iter().for_each(|change| self.apply(change, &credit));
+        let name = name_revision(changes.iter().map(|change| (change.key.row, &change.cells)));
+        self.table.add_marks();
+        for change in &changes {
+            self.apply(change, &credit, &name, edits.saved_ids.get(&change.index).map_or(&[], Vec::as_slice));
+        }
         self.note_conflicts(&changes);
-        self.revisions.push(credit, changes.into_iter().map(|change| (change.key, change.cells)).collect());
+        self.revisions.push(name, credit, changes.into_iter().map(|change| (change.key, change.cells)));
         let failed = |error| PrepareError::Unfit(format!("cannot write {}: {error}", shell::path(&self.path)));
-        self.revisions.publish(&self.dir, || self.table.save().map_err(failed))
+        self.revisions.publish(&self.dir, || self.table.save(&self.dir.join(REPLACED)).map_err(failed))
     }
 
     /// The models' last label for a line.
     pub(super) fn last_by_models(&self, line: &TracedLine) -> Cells {
-        let histories = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
-        histories.map(|history| &history.written).rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
+        let mut written = self.revisions.all.iter().filter_map(|revision| revision.cells.get(&line.descent.row));
+        written.rfind(|cells| !cells.by_person).cloned().unwrap_or_default()
     }
 
     /// With a schema, the cells of a document share one `error`.
@@ -88,21 +97,30 @@ impl LabelsFile {
         }
     }
 
-    fn apply(&mut self, change: &Change, credit: &str) {
+    fn apply(&mut self, change: &Change, credit: &str, revision: &str, saved_ids: &[String]) {
         let line = change.index;
         let cells = &change.cells;
         if change.is_renamed {
             self.table.set(line, "id", change.key.id.clone());
             self.table.set(line, "image", change.key.image.clone());
         }
+        let question = self.table.question(line).cloned();
+        self.table.set(
+            line,
+            ID_COLUMN,
+            make_row_id(&change.key.item, change.key.image_hash.as_deref(), question.is_some()),
+        );
+        self.table.set(line, REVISION_COLUMN, revision);
         if !change.stays_cleared {
             self.table.set(line, "label", cells.label.clone());
             let provenance = ItemProvenance {
                 source: cells.source(credit),
                 confidence: cells.confidence,
                 shares: change.item_shares.as_ref(),
+                ids: &question.as_ref().map(|question| cells.list_item_ids(&question.field)).unwrap_or_default(),
+                revision,
             };
-            self.table.set_items(line, cells.label.as_deref(), provenance);
+            self.table.set_items(line, cells.label.as_deref(), saved_ids, provenance);
         }
         if self.has_ids {
             self.table.set(line, "label_id", cells.label_id.clone());

@@ -2,7 +2,7 @@
 //! into the lines that its cells would have without a schema, and joins them again.
 
 use super::cells::{A_PERSON, Cells};
-use super::{Column, Line, row_number, text};
+use super::{Column, Line, MARKS, row_number, text};
 use quorum_data::schema::{
     ABSENT, ColumnFormat, ColumnType, FieldQuestion, InputRow, ItemSchema, Reading, Schema, SchemaField,
 };
@@ -92,7 +92,7 @@ fn join(schema: &Schema, cells: &[Line]) -> Line {
 
 /// The columns that all cells of a line have in common. A field called `id` takes that column's place.
 fn copy_shared(schema: &Schema, line: &Line) -> Line {
-    let names = ["id", "image", "error", "image_hash"].into_iter().filter(|name| !schema.has_field(name));
+    let names = ["id", "image", "error", "image_hash"].into_iter().chain(MARKS).filter(|name| !schema.has_field(name));
     names.filter_map(|name| Some((name.to_owned(), line.get(name)?.clone()))).collect()
 }
 
@@ -152,7 +152,11 @@ impl ByField {
                         carry_notes(items, old, &mut joined[&field.name]);
                     }
                 }
-                line.extend(joined.into_iter().filter(|(column, _)| columns.contains(column)));
+                line.extend(
+                    joined
+                        .into_iter()
+                        .filter(|(column, _)| columns.contains(column) || MARKS.contains(&column.as_str())),
+                );
             }
             self.schema.unflatten(line);
         }

@@ -1,7 +1,8 @@
 //! What a label puts into a line of a labels' file.
 
 use quorum_core::config::DataSection;
-use quorum_data::schema::is_ambiguous;
+use quorum_data::schema::{SchemaField, is_ambiguous};
+use quorum_votes::known::{KnownLabel, Version, find_item_ids};
 use quorum_votes::teacher_answer::TeacherAnswer;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,9 @@ pub struct Cells {
     /// The values between which a person has yet to choose, in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict: Option<String>,
+    /// As [`KnownLabel::item_ids`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub item_ids: Vec<String>,
 }
 
 impl Cells {
@@ -50,6 +54,7 @@ impl Cells {
             by_person: answer.is_by_person(),
             fits_nothing: answer.known.as_ref().is_some_and(|known| known.answer.is_none() && known.confidence > 0.0),
             conflict: answer.known.as_ref().and_then(|known| known.conflict.clone()),
+            item_ids: Vec::new(),
         }
     }
 
@@ -61,7 +66,22 @@ impl Cells {
             by_person: true,
             fits_nothing: label.is_none(),
             conflict: None,
+            item_ids: Vec::new(),
         }
+    }
+
+    /// Takes the ids of a list's items from the person's decision that it has its label from.
+    pub fn name_items(&mut self, decision: Option<&KnownLabel>) {
+        self.item_ids = find_item_ids(decision.into_iter(), self.label.as_deref());
+    }
+
+    /// Empty unless the field is a list.
+    pub fn list_item_ids(&self, field: &SchemaField) -> Vec<String> {
+        field.items().into_iter().flat_map(|schema| self.to_version().list_items(schema)).map(|item| item.id).collect()
+    }
+
+    pub(crate) fn to_version(&self) -> Version {
+        Version { answer: self.label.clone(), item_ids: self.item_ids.clone(), ..Version::default() }
     }
 
     /// The cell `source`, given the `credit` for the models' labels.

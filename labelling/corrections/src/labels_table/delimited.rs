@@ -23,6 +23,8 @@ pub(super) struct Delimited {
     rows: Vec<Vec<String>>,
     /// The header's index in `rows`.
     pub header: usize,
+    /// The positions of the headings that the file does not have yet.
+    added: Vec<usize>,
 }
 
 impl Delimited {
@@ -40,6 +42,7 @@ impl Delimited {
             known,
             rows: saved.rows.into_iter().map(|row| row.cells).collect(),
             header,
+            added: Vec::new(),
         };
         let columns = file.columns();
         for (at, row) in file.rows.iter().enumerate().skip(header + 1) {
@@ -80,9 +83,14 @@ impl Delimited {
         self.rows.get(self.header + 1 + line).map_or("", |row| cell(row, column))
     }
 
-    /// Each cell of a line, after its heading.
-    pub fn list_cells(&self, line: usize) -> impl Iterator<Item = (&String, &String)> {
-        self.rows[self.header].iter().zip(self.rows.get(self.header + 1 + line).into_iter().flatten())
+    /// Appends those of these columns that it lacks.
+    pub fn add_columns(&mut self, names: &[&str]) {
+        for &name in names {
+            if self.find_column(name).is_none() {
+                self.added.push(self.headings().len());
+                self.rows[self.header].push(name.to_owned());
+            }
+        }
     }
 
     /// Whether a line has anything in a column that is not known.
@@ -97,13 +105,16 @@ impl Delimited {
         let (top, lines) = self.rows.split_at(self.header + 1);
         let blank = vec![String::new(); top[self.header].len()];
         let rows = top.iter().chain(order.iter().map(|&line| lines.get(line).unwrap_or(&blank)));
-        Self { rows: rows.cloned().collect(), known: self.known.clone(), ..*self }
+        Self { rows: rows.cloned().collect(), known: self.known.clone(), added: self.added.clone(), ..*self }
     }
 
     /// The cells in which `lines` differ from the file.
     pub fn find_changes(&self, lines: &[Line]) -> Changes {
         let columns = self.columns();
         let mut changes = Changes::new();
+        for &at in &self.added {
+            changes.entry(self.header).or_default().insert(at, self.headings()[at].as_str().into());
+        }
         for ((index, row), line) in self.rows.iter().enumerate().skip(self.header + 1).zip(lines) {
             for &(known, at) in &columns {
                 let new = line.get(&known.name).unwrap_or(&Value::Null);
@@ -126,6 +137,9 @@ impl Delimited {
             builder.flexible(true).delimiter(self.delimiter).terminator(self.terminator).from_writer(start);
         for (index, row) in self.rows.iter().enumerate() {
             let mut row = row.clone();
+            if index > self.header && !self.added.is_empty() {
+                row.resize(self.headings().len(), String::new());
+            }
             for (at, new) in changes.remove(&index).unwrap_or_default() {
                 row.resize(row.len().max(at + 1), String::new());
                 row[at] = guard_cell(text(&new).unwrap_or_default());

@@ -3,19 +3,22 @@
 use super::delimited::Delimited;
 use super::{Column, Line, text};
 use quorum_data::schema::{
-    ABSENT, ColumnFormat, DocumentKey, Item, ItemProvenance, ItemSchema, ListTable, WrittenValue,
+    ABSENT, ColumnType, DocumentKey, ID_COLUMN, Item, ItemProvenance, ItemSchema, ListTable, REVISION_COLUMN,
+    WrittenValue,
 };
-use quorum_votes::lists::match_items;
+use quorum_votes::lists::StatedId;
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io;
+
+/// Release 0.5 wrote this column in place of the ids.
+const EARLIER_MARK: &str = "list_hash";
 
 /// A line of a list's table.
 pub(crate) struct SavedItem {
     /// As an editor shows it.
     pub line_number: usize,
-    /// Its index in the list that was written, by its cell `item`.
-    pub index: Option<usize>,
+    pub id: StatedId,
     /// One for each column. A blank is empty.
     pub texts: Vec<String>,
 }
@@ -26,9 +29,9 @@ impl SavedItem {
         let to_text =
             |cell: WrittenValue| if cell.text == ABSENT { String::new() } else { cell.text.trim().to_owned() };
         let mut items = Vec::new();
-        for (index, cells) in schema.split_items(json).ok()?.into_iter().enumerate() {
+        for cells in schema.split_items(json).ok()? {
             let texts = cells.into_iter().map(|cell| cell.ok().map(to_text)).collect::<Option<_>>()?;
-            items.push(Self { line_number, index: Some(index), texts });
+            items.push(Self { line_number, id: StatedId::Unknown, texts });
         }
         Some(items)
     }
@@ -44,6 +47,8 @@ pub(super) struct SavedList {
     /// All indices, with each new line beside the others of its document.
     order: Vec<usize>,
     cleared: HashSet<usize>,
+    /// Those that any of its lines names.
+    revisions: BTreeSet<String>,
 }
 
 /// A table whose lines have been moved, and what they are to hold.
@@ -65,7 +70,7 @@ pub(super) fn read_key(line: &Line) -> DocumentKey {
 
 impl SavedList {
     pub fn read(table: ListTable, csv: &[u8], documents: &[Line]) -> io::Result<Self> {
-        let known = table.list_columns(true).into_iter();
+        let known = table.list_columns(true).into_iter().chain([(EARLIER_MARK, ColumnType::Text)]);
         let known = known.map(|(name, column_type)| Column { name: name.to_owned(), column_type }).collect();
         let mut lines = Vec::new();
         let explain = |why: String| io::Error::other(format!("in its list `{}`, {why}", table.name));
@@ -78,7 +83,9 @@ impl SavedList {
 
         let keys = lines.iter().map(|line| (read_key(line), ListTable::read_number(find_cell(line, "item"))));
         let groups = ListTable::group_lines(&Vec::from_iter(documents.iter().map(read_key)), &Vec::from_iter(keys));
-        let list = Self { order: (0..lines.len()).collect(), table, file, lines, groups, cleared: HashSet::new() };
+        let order = (0..lines.len()).collect();
+        let mut list = Self { order, table, file, lines, groups, cleared: HashSet::new(), revisions: BTreeSet::new() };
+        list.revisions = list.list_revisions(0..list.lines.len());
         list.check_strays(documents)?;
         Ok(list)
     }
@@ -115,10 +122,14 @@ impl SavedList {
     }
 
     fn read_item(&self, line: usize) -> SavedItem {
-        let number = ListTable::read_number(find_cell(&self.lines[line], "item"));
+        let id = match self.read_text(line, ID_COLUMN) {
+            _ if !self.lines[line].contains_key(ID_COLUMN) => StatedId::Unknown,
+            id if id.is_empty() => StatedId::New,
+            id => StatedId::Id(id),
+        };
         SavedItem {
             line_number: self.file.header + 2 + line,
-            index: number.filter(|number| number.fract() == 0.0).and_then(|number| (number as usize).checked_sub(1)),
+            id,
             texts: self.table.headings.iter().map(|heading| self.read_text(line, heading)).collect(),
         }
     }
@@ -127,16 +138,40 @@ impl SavedList {
         self.groups[document].iter().map(|&line| self.read_item(line)).collect()
     }
 
-    /// What a document's items have in a column such as `source`, if those that have anything there agree.
-    pub fn find_mark(&self, document: usize, column: &str) -> Option<String> {
-        let texts = self.groups[document].iter().map(|&line| self.read_text(line, column));
-        let mut texts = texts.filter(|text| !text.is_empty());
-        texts.next().filter(|first| texts.all(|other| other == *first))
+    fn list_revisions(&self, lines: impl Iterator<Item = usize>) -> BTreeSet<String> {
+        lines.map(|line| self.read_text(line, REVISION_COLUMN)).filter(|name| !name.is_empty()).collect()
     }
 
-    pub fn set_items(&mut self, document: usize, key: &DocumentKey, items: &[Item], provenance: ItemProvenance) {
+    /// The one revision that a document's items name. Where they name none, a table that `shares_file` with the
+    /// documents is of the `documents` revision, and another is of that which its other lines name.
+    pub fn find_revision(&self, document: usize, documents: Option<String>, shares_file: bool) -> Option<String> {
+        self.file.find_column(REVISION_COLUMN)?;
+        let mut named = self.list_revisions(self.groups[document].iter().copied());
+        if named.is_empty() && !shares_file && documents.as_ref().is_none_or(|own| !self.revisions.contains(own)) {
+            named.clone_from(&self.revisions);
+        }
+        if named.len() > 1 { None } else { named.pop_first().or(documents) }
+    }
+
+    /// Each item takes the line that has its id among `saved_ids`, or else the free one at its place if that has no
+    /// notes.
+    pub fn set_items(
+        &mut self,
+        document: usize,
+        key: &DocumentKey,
+        items: &[Item],
+        saved_ids: &[String],
+        provenance: ItemProvenance,
+    ) {
         let old = self.groups[document].clone();
-        let places = self.find_places(&old, items);
+        let find_line = |id: &String| old.get(saved_ids.iter().position(|saved| saved == id)?).copied();
+        let mut places = Vec::from_iter(provenance.ids.iter().map(find_line));
+        for (at, &line) in old.iter().enumerate().take(items.len()) {
+            if places[at].is_none() && !places.contains(&Some(line)) && !self.file.has_other_cells(line) {
+                places[at] = Some(line);
+            }
+        }
+
         let mut group = Vec::new();
         for (cells, place) in self.table.make_lines(key, items, Some(provenance)).into_iter().zip(places) {
             let line = place.unwrap_or_else(|| self.add_line(group.last(), old.first()));
@@ -157,25 +192,6 @@ impl SavedList {
         let twins = self.groups.iter_mut().filter(|twin| !old.is_empty() && **twin == old);
         twins.for_each(|twin| twin.clone_from(&group));
         self.groups[document] = group;
-    }
-
-    /// For each item, the one of these lines that is most like it, or else the free one at its place if that has no
-    /// notes.
-    fn find_places(&self, lines: &[usize], items: &[Item]) -> Vec<Option<usize>> {
-        let read = |&line: &usize| -> Item {
-            let cells = self.table.items.columns().iter().zip(self.read_item(line).texts);
-            cells.map(|(column, text)| column.read(&text, ColumnFormat::OWN).unwrap_or(text)).collect()
-        };
-        let mut places = vec![None; items.len()];
-        for pair in match_items(&self.table.items, items, &Vec::from_iter(lines.iter().map(read))) {
-            places[pair.first] = Some(lines[pair.second]);
-        }
-        for (at, &line) in lines.iter().enumerate().take(items.len()) {
-            if places[at].is_none() && !places.contains(&Some(line)) && !self.file.has_other_cells(line) {
-                places[at] = Some(line);
-            }
-        }
-        places
     }
 
     /// Adds a line after one line, or else before another, or else at the end.

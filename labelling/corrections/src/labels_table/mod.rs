@@ -15,7 +15,9 @@ use lists::{SavedItem, SavedList};
 use opened_file::OpenedFile;
 use parquet_file::ParquetFile;
 use quorum_data::dataset::SheetRequest;
-use quorum_data::schema::{ColumnType, DocumentKey, FieldQuestion, ItemProvenance, ListTable, Schema};
+use quorum_data::schema::{
+    ColumnType, DocumentKey, FieldQuestion, ID_COLUMN, ItemProvenance, ListTable, REVISION_COLUMN, Schema,
+};
 use serde_json::{Map, Value};
 use std::io;
 use std::path::Path;
@@ -26,6 +28,9 @@ use workbook::Workbook;
 const COLUMNS: [&str; 11] =
     ["row", "id", "image", "question", "label", "label_id", "confidence", "source", "error", "image_hash", "runner_up"];
 
+/// The last columns of every table.
+pub const MARKS: [&str; 2] = [ID_COLUMN, REVISION_COLUMN];
+
 /// A column that is read or replaced.
 #[derive(Clone)]
 pub struct Column {
@@ -33,12 +38,18 @@ pub struct Column {
     pub column_type: ColumnType,
 }
 
-fn plain_columns() -> Vec<Column> {
+/// The columns that are read or replaced.
+fn list_known_columns(schema: Option<&Schema>) -> Vec<Column> {
     let column = |name: &str| {
         let column_type = if name == "confidence" { ColumnType::Real } else { ColumnType::Text };
         Column { name: name.to_owned(), column_type }
     };
-    COLUMNS.map(column).into()
+    let mut columns = match schema {
+        Some(schema) => [by_field::field_columns(schema), by_field::runner_up_columns(schema)].concat(),
+        None => COLUMNS.map(column).into(),
+    };
+    columns.extend(MARKS.map(column));
+    columns
 }
 
 /// The cells of a line by column.
@@ -65,8 +76,7 @@ pub(crate) struct Table {
 
 impl Table {
     pub fn read(path: &Path, schema: Option<Schema>) -> io::Result<Self> {
-        let list_columns = |schema| [by_field::field_columns(schema), by_field::runner_up_columns(schema)].concat();
-        let columns = schema.as_ref().map_or_else(plain_columns, list_columns);
+        let mut columns = list_known_columns(schema.as_ref());
         let labels = schema.as_ref().map_or("label", |schema| &schema.fields[0].name);
         let (file, bytes) = OpenedFile::read(path)?;
         let mut lines = Vec::new();
@@ -77,6 +87,11 @@ impl Table {
                 Format::Parquet(ParquetFile::read(bytes, &columns, &nested, &mut lines)?)
             }
             Some("xlsx") => {
+                for list in schema.iter().flat_map(Schema::list_tables) {
+                    // Its cell counts the items.
+                    let counts = columns.iter_mut().filter(|column| column.name == list.field.name);
+                    counts.for_each(|column| column.column_type = ColumnType::Whole);
+                }
                 let request = schema.as_ref().map(SheetRequest::for_documents).unwrap_or_default();
                 Format::Xlsx(Workbook::read(path, bytes, request, columns, labels, &mut lines)?)
             }
@@ -130,22 +145,33 @@ impl Table {
         self.locate_list(line).map(|(list, document)| self.lists[list].list_items(document))
     }
 
-    /// The index of the file that has its items, if they are in one of their own. That may be an older copy.
-    pub fn find_list_file(&self, line: usize) -> Option<usize> {
-        self.locate_list(line).filter(|_| !self.list_files.is_empty()).map(|(list, _)| list)
+    /// The revision that a line's label was written from. A list's table may be from another one.
+    pub fn find_revision(&self, line: usize) -> Option<String> {
+        let own = self.get(line, REVISION_COLUMN).map(|name| name.trim().to_owned());
+        match self.locate_list(line) {
+            Some((list, document)) => self.lists[list].find_revision(document, own, self.list_files.is_empty()),
+            None => own,
+        }
     }
 
-    /// What its items have in a column such as `source`.
-    pub fn find_list_mark(&self, line: usize, column: &str) -> Option<String> {
-        self.locate_list(line).and_then(|(list, document)| self.lists[list].find_mark(document, column))
-    }
-
-    /// Replaces its items. Any other line stays as it is.
-    pub fn set_items(&mut self, line: usize, label: Option<&str>, provenance: ItemProvenance) {
+    /// Replaces its items, if they are in a table. `saved_ids` are the ids of the lines that are there.
+    pub fn set_items(&mut self, line: usize, label: Option<&str>, saved_ids: &[String], provenance: ItemProvenance) {
         let Some(((list, document), by_field)) = self.locate_list(line).zip(self.by_field.as_ref()) else { return };
         let key = DocumentKey { image: self.get(line, "image"), ..lists::read_key(by_field.line(document)) };
         let items = self.lists[list].table.items.read_label(label.unwrap_or_default());
-        self.lists[list].set_items(document, &key, &items, provenance);
+        self.lists[list].set_items(document, &key, &items, saved_ids, provenance);
+    }
+
+    /// Gives its tables those columns of [`MARKS`] that they lack, unless that would do harm.
+    pub fn add_marks(&mut self) {
+        match &mut self.format {
+            // Sorting an Excel table would leave the columns beside it behind.
+            Format::Xlsx(book) if book.has_tables() => return,
+            Format::Csv(cells) | Format::Xlsx(Workbook { cells, .. }) => cells.add_columns(&MARKS),
+            Format::Parquet(file) => file.add_columns(&MARKS),
+            Format::Jsonl => {}
+        }
+        self.lists.iter_mut().for_each(|list| list.file.add_columns(&MARKS));
     }
 
     /// Stray items, copies of the sheet, a guessed encoding, and column types that an update would not keep.
@@ -180,19 +206,8 @@ impl Table {
 
     /// Whether a line's label may have been saved in an encoding that lacks some letters.
     pub fn may_lack_letters(&self, line: usize) -> bool {
-        let file = self.find_list_file(line).map_or(&self.file, |list| &self.list_files[list]);
+        let file = self.locate_list(line).and_then(|(list, _)| self.list_files.get(list)).unwrap_or(&self.file);
         !self.has_types() && !file.is_unicode
-    }
-
-    /// What a line has in the voters' columns. A schema has no such columns, and those of Parquet are not read.
-    pub fn list_votes(&self, line: usize) -> Vec<String> {
-        let is_vote = |heading: &str| heading.starts_with("voter");
-        match &self.format {
-            Format::Csv(cells) | Format::Xlsx(Workbook { cells, .. }) if self.by_field.is_none() => {
-                cells.list_cells(line).filter(|(heading, _)| is_vote(heading)).map(|(_, cell)| cell.clone()).collect()
-            }
-            _ => self.lines[line].iter().filter(|(key, _)| is_vote(key)).filter_map(|(_, cell)| text(cell)).collect(),
-        }
     }
 
     /// Whether a cell holds a list or an object.
@@ -217,13 +232,14 @@ impl Table {
     /// Replaces a cell, unless a person has removed its column.
     pub fn set(&mut self, line: usize, column: &str, value: impl Into<Value>) {
         // Some tools leave null fields out of a line of JSON.
-        if column == "label" || self.lines[line].contains_key(column) {
+        if column == "label" || MARKS.contains(&column) || self.lines[line].contains_key(column) {
             self.lines[line].insert(column.into(), value.into());
         }
     }
 
-    /// Replaces the file atomically and durably, unless somebody has saved it since it was read.
-    pub fn save(&self) -> io::Result<()> {
+    /// Replaces the file atomically and durably, unless somebody has saved it since it was read. A copy of what it
+    /// held goes into the folder `copies`.
+    pub fn save(&self, copies: &Path) -> io::Result<()> {
         let mut joined = self.by_field.as_ref().map(|by_field| by_field.with_changes(&self.lines));
         for list in &self.lists {
             let cells = joined.iter_mut().flatten().filter_map(|line| line.get_mut(&list.table.field.name));
@@ -244,9 +260,9 @@ impl Table {
         // The lists come first. After a kill in between, they only repeat what has been decided.
         for (list, file) in self.lists.iter().zip(&self.list_files) {
             let arranged = list.arrange(true);
-            file.replace(&arranged.file.encode(&arranged.lines)?)?;
+            file.replace_keeping_copy(&arranged.file.encode(&arranged.lines)?, copies)?;
         }
-        self.file.replace(&bytes)
+        self.file.replace_keeping_copy(&bytes, copies)
     }
 }
 

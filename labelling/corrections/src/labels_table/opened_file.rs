@@ -30,6 +30,18 @@ impl OpenedFile {
         })
     }
 
+    /// Does nothing if it holds these bytes already.
+    pub fn replace_keeping_copy(&self, bytes: &[u8], copies: &Path) -> io::Result<()> {
+        if blake3::hash(bytes) == self.digest {
+            return Ok(());
+        }
+        let name = self.path.file_name().unwrap_or_default().display();
+        fs::create_dir_all(copies)?;
+        let copy = copies.join(format!("{:.8}-{name}", self.digest.to_hex().as_str()));
+        quorum_core::durable::write_with(&copy, |draft| io::copy(&mut fs::File::open(&self.path)?, draft).map(drop))?;
+        self.replace(bytes)
+    }
+
     /// Replaces it atomically and durably.
     pub fn replace(&self, bytes: &[u8]) -> io::Result<()> {
         let target = self.path.canonicalize()?;

@@ -4,8 +4,8 @@
 //! colours and formulas stay with their rows. New lines come last.
 
 use super::delimited::{BOM, Changes, Delimited};
-use super::{Format, Line, Table, plain_columns, text};
-use quorum_data::schema::{ColumnType, Schema, strip_mark};
+use super::{Format, Line, Table, list_known_columns, text};
+use quorum_data::schema::{ColumnType, ID_COLUMN, Schema, strip_mark};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -38,7 +38,9 @@ pub fn carry_own_parts(earlier: WrittenFile, new: WrittenFile) -> io::Result<()>
         Format::Jsonl => return carry_keys(earlier.path, new.path, &written_keys),
         Format::Parquet(file) => file.list_columns().any(|name| !is_written(&written_keys, name)),
         Format::Csv(cells) => has_own_columns(cells),
-        Format::Xlsx(book) => has_own_columns(&book.cells) || book.count_sheets()? > 1 + old.lists.len(),
+        Format::Xlsx(book) => {
+            has_own_columns(&book.cells) || book.count_sheets()? > 1 + old.lists.len() || book.may_have_markup()?
+        }
     };
     if !has_additions && !old.lists.iter().any(|list| has_own_columns(&list.file)) {
         return Ok(());
@@ -49,7 +51,9 @@ pub fn carry_own_parts(earlier: WrittenFile, new: WrittenFile) -> io::Result<()>
     for list in &new.lists {
         let old_list = old.lists.iter().find(|old_list| old_list.table.name == list.table.name);
         let by_cells = Vec::from_iter(list.table.headings.iter().map(String::as_str).chain(["image"]));
-        lists.push(old_list.map(|old_list| renew(&old_list.file, &list.file, &[&by_cells, &["image", "item"]])));
+        lists.push(old_list.map(|old_list| {
+            renew(&old_list.file, &list.file, &[&by_cells, &["image", ID_COLUMN], &["image", "item"]])
+        }));
     }
     match (&old.format, &new.format) {
         (Format::Csv(old_cells), Format::Csv(cells)) => {
@@ -75,13 +79,9 @@ pub fn carry_own_parts(earlier: WrittenFile, new: WrittenFile) -> io::Result<()>
 
 /// The names of the columns and keys that `label` writes, except the voters'.
 fn list_written_keys(schema: Option<&Schema>) -> HashSet<String> {
-    let mut keys = HashSet::from_iter(plain_columns().into_iter().map(|column| column.name));
-    if let Some(schema) = schema {
-        let columns = [super::by_field::field_columns(schema), super::by_field::runner_up_columns(schema)].concat();
-        keys.extend(columns.into_iter().map(|column| column.name));
-        keys.extend(schema.fields.iter().map(|field| field.top_key().to_owned()));
-    }
-    keys
+    let columns = [list_known_columns(None), list_known_columns(schema)].concat();
+    let top_keys = schema.into_iter().flat_map(|schema| &schema.fields).map(|field| field.top_key().to_owned());
+    columns.into_iter().map(|column| column.name).chain(top_keys).collect()
 }
 
 fn is_written(keys: &HashSet<String>, name: &str) -> bool {
@@ -141,7 +141,11 @@ fn read_cell(table: &Delimited, line: usize, column: &str) -> String {
 }
 
 fn renew(old: &Delimited, new: &Delimited, keys: &[&[&str]]) -> Renewal {
-    let read_old = |line, column: &str| read_cell(old, line, column);
+    // A note belongs to its item, and not to the item's place in the list.
+    let read_old = |line, column: &str| match column {
+        "item" if old.has_other_cells(line) => String::new(),
+        _ => read_cell(old, line, column),
+    };
     let read_new = |line, column: &str| read_cell(new, line, column);
     let old_lines = KeyedLines { count: old.count_lines(), read: &read_old };
     let partners = pair_lines(old_lines, KeyedLines { count: new.count_lines(), read: &read_new }, keys);

@@ -26,6 +26,8 @@ pub(super) struct ParquetFile {
     reader: SerializedFileReader<Bytes>,
     /// Those that the file has.
     known: Vec<ShapedColumn>,
+    /// Columns of text that it is to get.
+    added: Vec<ShapedColumn>,
     /// The lines as they were read.
     lines: Vec<Line>,
 }
@@ -49,24 +51,35 @@ impl ParquetFile {
         };
         let known: Vec<ShapedColumn> = schema.get_fields().iter().filter_map(find_known).collect();
         lines.extend(read_parquet_lines(bytes.clone(), |name| known.iter().any(|column| column.name == name))?);
-        Ok(Self { bytes, reader, known, lines: lines.clone() })
+        Ok(Self { bytes, reader, known, added: Vec::new(), lines: lines.clone() })
     }
 
     pub fn list_columns(&self) -> impl Iterator<Item = &str> {
         self.reader.metadata().file_metadata().schema().get_fields().iter().map(|field| field.name())
     }
 
+    /// Appends those of these columns that it lacks, unless another program's notes on its types would be lost.
+    pub fn add_columns(&mut self, names: &[&str]) {
+        if self.reader.metadata().file_metadata().key_value_metadata().is_some_and(|notes| !notes.is_empty()) {
+            return;
+        }
+        let missing = names.iter().filter(|&&name| self.list_columns().all(|present| present != name));
+        let to_column =
+            |name: &&str| ShapedColumn { name: (*name).to_owned(), shape: ColumnShape::Plain(ColumnType::Text) };
+        self.added = missing.map(to_column).collect();
+    }
+
     pub fn encode(&self, lines: &[Line]) -> Result<Vec<u8>> {
         let differs = |ShapedColumn { name, .. }: &&ShapedColumn| {
             lines.iter().zip(&self.lines).any(|(new, old)| new.get(name).map(text) != old.get(name).map(text))
         };
-        let changed = Vec::from_iter(self.known.iter().filter(differs));
+        let changed = Vec::from_iter(self.known.iter().filter(differs).chain(&self.added));
         let mut writer = self.writer(&changed)?;
         let mut rest = lines;
         for old in self.reader.metadata().row_groups().iter().filter(|group| group.num_rows() > 0) {
             let lines = rest.split_off(..old.num_rows().unsigned_abs() as usize).unwrap_or_default();
             let mut group = writer.next_row_group()?;
-            for name in self.list_columns() {
+            for name in self.list_columns().chain(self.added.iter().map(|column| column.name.as_str())) {
                 match changed.iter().find(|column| column.name == name) {
                     Some(column) => {
                         let (bytes, file) = encode_column(column, lines)?;
@@ -122,6 +135,9 @@ impl ParquetFile {
                 return Err(ParquetError::General(why));
             }
             fields.push(new);
+        }
+        for column in &self.added {
+            fields.push(declare(column)?);
         }
         // What Arrow and pandas note about the columns holds only while their types do.
         let notes = old.key_value_metadata().filter(|_| fields == old.schema().get_fields()).cloned();

@@ -183,7 +183,9 @@ fn training_takes_up_a_spreadsheet_and_says_so_but_never_sees_labels_for_audits(
     let run = project.start("killed", &reviewed);
     run.wait_for("its ledger", LIMIT, |dir| (!teacher_answers(dir, "teach").is_empty()).then_some(()));
     run.kill();
-    Page::open(&project, "plain").post(json!({"action": "undo"}));
+    let page = Page::open(&project, "plain");
+    page.pick(page.items().keys().next().unwrap(), "plum");
+    drop(page);
     assert_eq!(project.train("killed", &reviewed), weights);
     assert!(project.read("killed.log").contains("the known labels have changed"));
 

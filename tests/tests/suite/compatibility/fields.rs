@@ -92,7 +92,14 @@ fn an_edit_that_it_took_up_does_not_undo_a_later_decision() {
     let folder = copy_fields();
     fs::copy(folder.at("first.csv"), folder.at("labels.csv")).unwrap();
     folder.replace("labels.csv", ",E-5,", ",E-55,");
-    assert_exports(&folder, "exported.jsonl");
+    stdout(&mut folder.command("export labels.csv --to now.jsonl"));
+    // That copy names no revision, so its older values may as well have been typed back.
+    assert!(folder.read("now.jsonl").contains("conflict: total: “8.99” in the review or “3.99” in the sheet"));
+    for (then, now) in read_lines(&folder, "exported.jsonl").iter().zip_eq(read_lines(&folder, "now.jsonl")) {
+        for (column, cell) in then.iter().filter(|(column, _)| *column != "error") {
+            assert_eq!(now[column], *cell, "`{column}` of {}", then["image"]);
+        }
+    }
 }
 
 #[test]

@@ -59,6 +59,7 @@ fn its_review_goes_on_where_it_was_and_finishes() {
     let now = leaves(&page.state());
     assert_preserved(then.keys(), &Vec::from_iter(now.keys().cloned()));
     assert_eq!(now[".decisions"], then[".decisions"]);
+    assert!(fs::read_to_string(folder.at("labels.csv")).unwrap().contains("quorum_id,quorum_revision"));
     let written = list_labels(&folder, "labels.csv", false);
     page.finish();
     assert_eq!(list_labels(&folder, "labels.csv", true), list_labels(&folder, "reviewed.csv", true));

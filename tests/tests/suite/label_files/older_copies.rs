@@ -1,4 +1,4 @@
-//! An older copy of an output and a person's edits can look alike. Where they do, the command says which it assumed.
+//! An output names the revision that it was written from, so an older copy never looks like a person's edits.
 
 use super::{Folder, assert_says};
 use serde_json::json;
@@ -8,22 +8,17 @@ const PLAIN: &str = "--question Which?";
 
 #[test]
 fn typing_a_models_earlier_label_is_a_correction() {
-    // Replacing `,lime,` changes the voter's column too, and so gives the older copy.
-    for (flags, rows, typed, pattern, pears, note) in [
-        (PLAIN, 3, 2, "?,lime,", 2, "read 2 corrections"),
-        (PLAIN, 8, 8, "?,lime,", 8, "read 8 corrections"),
-        (PLAIN, 2, 4, ",lime,", 0, "write `new: ANSWER`"),
-        (FIELDS, 3, 2, ",lime,", 2, "check that this is no older copy"),
-        (FIELDS, 8, 8, ",lime,", 0, "write `new: ANSWER`"),
-    ] {
+    for (flags, rows, pears, pattern) in
+        [(PLAIN, 3, 2, "?,lime,"), (PLAIN, 8, 8, "?,lime,"), (FIELDS, 3, 2, ",lime,"), (FIELDS, 8, 8, ",lime,")]
+    {
         let folder = Folder::new(&vec!["pear"; rows]);
         folder.write("schema.json", r#"{"properties": {"prediction": {"type": "string"}}}"#);
         let label = format!("label photos {flags} --voter model.csv --to out.csv --continue");
         folder.run(&label).unwrap();
         folder.write("model.csv", &folder.read("model.csv").replace("pear", "lime"));
         folder.run(&label).unwrap();
-        folder.write("out.csv", &folder.read("out.csv").replacen(pattern, &pattern.replace("lime", "pear"), typed));
-        assert_says(&folder.run(&label).unwrap(), note);
+        folder.write("out.csv", &folder.read("out.csv").replacen(pattern, &pattern.replace("lime", "pear"), pears));
+        assert_says(&folder.run(&label).unwrap(), &format!("read {pears} corrections"));
         folder.run("export out.csv --to out.jsonl").unwrap();
         let labels = folder.column(if flags == PLAIN { "label" } else { "prediction" });
         assert_eq!(labels, [vec!["pear"; pears], vec!["lime"; rows - pears]].concat().join(" "));
@@ -47,8 +42,10 @@ fn an_older_file_of_items_empties_no_later_list() {
         folder.write("v.jsonl", &(vote("0.png", "Ink") + &vote(added, "Tape")));
         label();
 
-        folder.write("out.items.csv", &older);
-        assert_says(&label(), "lacks the items of 1 document");
+        for copy in [older.replace("quorum_", "other_"), older.clone()] {
+            folder.write("out.items.csv", &copy);
+            assert_says(&label(), "lacks the items of 1 document");
+        }
         assert_says(&folder.read("out.items.csv"), "Ink");
         assert_says(&folder.read("out.items.csv"), "Tape");
 

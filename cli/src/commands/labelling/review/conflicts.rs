@@ -3,7 +3,7 @@
 
 use super::state::ReviewState;
 use quorum_data::Record;
-use quorum_votes::known::{Edit, KnownLabel, Version, find_standing};
+use quorum_votes::known::{Edit, KnownLabel, Version, find_item_ids, find_standing};
 use serde_json::{Value, json};
 
 /// What a decision says beyond its answer.
@@ -60,11 +60,15 @@ impl ReviewState {
     ) -> Option<KnownLabel> {
         let field = self.find_record(&decision.item).and_then(|record| record.field.as_ref());
         let items = field.and_then(|question| question.field.items());
-        let shown = decision.shown.clone();
-        let edit = Edit { base: shown.as_deref(), label: decision, has_seen_rivals: false, items };
+        let edit = Edit {
+            base: self.find_version(&decision.item, decision.shown.clone()),
+            label: decision,
+            has_seen_rivals: false,
+            items,
+        };
         let mut merged = edit.merge_into(standing);
         if insists && items.is_none() {
-            merged.add_rival(Version { answer: edit.label.answer, place: edit.label.place });
+            merged.add_rival(edit.label.to_version());
         }
         (!merged.repeats(standing)).then_some(merged)
     }
@@ -76,10 +80,16 @@ impl ReviewState {
     }
 
     /// Each answer of a row's conflict, with the words for where it comes from.
-    pub(super) fn list_versions(&self, row: u64) -> Vec<(Option<String>, &'static str)> {
+    pub(super) fn list_versions(&self, row: u64) -> Vec<(Version, &'static str)> {
         let Some(conflict) = self.review.find_conflict(row) else { return Vec::new() };
-        let mut versions = vec![(conflict.standing.answer.clone(), conflict.standing.place.describe())];
-        versions.extend(conflict.rivals.iter().map(|rival| (rival.answer.clone(), conflict.describe_place(rival))));
+        let mut versions = vec![(conflict.standing.clone(), conflict.standing.place.describe())];
+        versions.extend(conflict.rivals.iter().map(|rival| (rival.clone(), conflict.describe_place(rival))));
         versions
+    }
+
+    /// An answer that the row with this `item` has or had, with the ids of its items.
+    pub(super) fn find_version(&self, item: &str, answer: Option<String>) -> Version {
+        let item_ids = find_item_ids(self.labels.iter().filter(|label| label.item == item), answer.as_deref());
+        Version { answer, item_ids, ..Version::default() }
     }
 }

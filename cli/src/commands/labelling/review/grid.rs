@@ -53,11 +53,11 @@ impl ReviewState {
         groups
     }
 
-    /// Describes a page of the `wanted` group's rows, the least sure first. Falls back on the first group.
+    /// Describes a page of the `wanted` group's rows, the least sure first. Falls back on the largest group.
     pub(super) fn describe_grid(&self, wanted: Option<AnswerGroupKey>, page: usize) -> Value {
         let groups = self.group_by_answer();
         let wanted_group = groups.iter().find(|group| Some(group.key) == wanted);
-        let shown_key = wanted_group.or(groups.first()).map(|group| group.key);
+        let shown_key = wanted_group.or(groups.iter().rev().max_by_key(|group| group.rows)).map(|group| group.key);
 
         let mut guesses: Vec<_> = self.review.guesses().filter(|guess| Some(group_key(guess)) == shown_key).collect();
         guesses.sort_by(compare_by_doubt);

@@ -67,10 +67,14 @@ pub(crate) fn run(run: &RunOptions, options: &ReviewOptions) -> anyhow::Result<(
         .with_context(|| format!("another `quorum review` is using {}; finish or stop it first", dir.display()))?;
 
     opened.run.keep_row_keys()?;
-    for note in &opened.changes() {
-        notify(note);
+    let changes = opened.changes();
+    changes.iter().for_each(|note| notify(note));
+    if on_disk.read_edits(&opened)
+        && let Err(error) = on_disk.write_labels()
+    {
+        notify(&format!("warning: {error:#}"));
     }
-    on_disk.read_edits(&opened);
+    on_disk.keep_warnings(changes);
     let mut state = ReviewState::open(on_disk, opened, options.random)?;
     if state.review.has_lone_voter() {
         notify(LONE_VOTER);

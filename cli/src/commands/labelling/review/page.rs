@@ -1,7 +1,7 @@
 //! The requests that the review page sends, and the state that it gets back.
 
 use super::conflicts::Intent;
-use super::form::FormAnswer;
+use super::form::{Form, FormAnswer};
 use super::grid::{AnswerGroupKey, TILES_PER_PAGE};
 use super::state::ReviewState;
 use crate::forms::page::Session;
@@ -53,6 +53,9 @@ enum ReviewAction {
     Confirm {
         item: String,
         answers: HashMap<String, FormAnswer>,
+        /// For each list: the id of each row, which is blank for a new row and null for one from another list.
+        #[serde(default)]
+        row_ids: HashMap<String, Vec<Option<String>>>,
         #[serde(default)]
         picked: bool,
     },
@@ -168,8 +171,8 @@ impl ReviewState {
             }
             ReviewAction::State | ReviewAction::Undo => {}
 
-            ReviewAction::Confirm { item, answers, picked } => {
-                if let Some(refusal) = self.confirm_document(&item, &answers, picked, seen)? {
+            ReviewAction::Confirm { item, answers, row_ids, picked } => {
+                if let Some(refusal) = self.confirm_document(&item, &Form { answers, row_ids }, picked, seen)? {
                     return Ok(json!({"refused": refusal}));
                 }
             }
@@ -206,6 +209,7 @@ impl ReviewState {
             "is_form": as_form,
             "document": due.filter(|_| as_form).map(|record| self.describe_document(record)),
             "next_step": self.is_finished.then(|| self.on_disk.describe_next_step()),
+            "warnings": self.on_disk.warnings,
             "written": self.on_disk.written_file(),
         })
     }

@@ -6,7 +6,7 @@ use crate::forms::images::encode_image_urls;
 use quorum_core::text::one_line;
 use quorum_data::schema::is_ambiguous;
 use quorum_data::{Record, without_images};
-use quorum_votes::known::{Guess, NONE_OF_THESE};
+use quorum_votes::known::{Guess, NONE_OF_THESE, Version};
 use serde_json::{Value, json};
 
 /// A list that fits on the number keys is offered whole.
@@ -65,7 +65,7 @@ impl ReviewState {
         }
 
         let mut options = Vec::new();
-        for (answer, place) in self.list_versions(record.row) {
+        for (Version { answer, .. }, place) in self.list_versions(record.row) {
             offered.retain(|(other, _)| Some(*other) != answer.as_deref());
             let text = self.display_answer(record, answer.as_deref().unwrap_or(NONE_OF_THESE));
             options.push(json!({"answer": answer, "text": text, "place": place}));

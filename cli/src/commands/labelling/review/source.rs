@@ -6,12 +6,15 @@ use crate::runs::stored::reopen_labels;
 use anyhow::Context;
 use quorum_cluster::logging::notify;
 use quorum_core::shell;
+use quorum_core::text::count;
 use quorum_preflight::prepare::labelled_run::Reopened;
 use quorum_preflight::prepare::labels_file::run_beside;
 use quorum_store::ledger::SAMPLE_ONLY;
 use quorum_store::rundir::CONFIG;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+const MOST_FAULTS: usize = 10;
 
 /// Changes whenever a file is saved.
 #[derive(PartialEq)]
@@ -48,8 +51,11 @@ pub(super) struct RunOnDisk {
     stamps: Vec<Option<FileStamp>>,
     /// Whether that file has all decisions.
     pub is_written: bool,
-    /// Whether that file had corrections when it was last read.
+    /// Whether that file had corrections when it was last read, and whether it showed earlier ones.
     pub has_edits: bool,
+    pub shows_decisions: bool,
+    /// What the terminal has warned of about that file, as it was last read or written.
+    pub warnings: Vec<String>,
 }
 
 impl RunOnDisk {
@@ -65,6 +71,8 @@ impl RunOnDisk {
             stamps: Vec::new(),
             is_written: false,
             has_edits: false,
+            shows_decisions: false,
+            warnings: Vec::new(),
         };
         Ok((run, opened))
     }
@@ -74,12 +82,36 @@ impl RunOnDisk {
     }
 
     /// Takes up what a person has changed in the labels' file. A fault in it only keeps the file from being updated.
-    pub fn read_edits(&mut self, opened: &Reopened) {
+    /// Returns whether the file is to get its ids.
+    pub fn read_edits(&mut self, opened: &Reopened) -> bool {
         self.stamps = self.read_stamps();
         self.is_written = false;
-        match take_up_edits(opened) {
-            Ok(found) => self.has_edits = found.is_some_and(|(_, edits)| !edits.labels.is_empty()),
-            Err(error) => notify(&format!("warning: {error:#}")),
+        self.warnings.clear();
+        let mut lacks_marks = false;
+        let faults = match take_up_edits(opened) {
+            Ok(Some((file, edits))) => {
+                self.has_edits = !edits.labels.is_empty() || !edits.retracted.is_empty();
+                self.shows_decisions = file.shows_decisions();
+                self.keep_warnings(edits.notes);
+                lacks_marks = file.lacks_marks() && edits.faults.is_empty();
+                edits.faults
+            }
+            Ok(None) => Vec::new(),
+            Err(error) => vec![format!("{error:#}")],
+        };
+        let unlisted = faults.len().saturating_sub(MOST_FAULTS);
+        let more = (unlisted > 0).then(|| format!("{} cannot be read either", count(unlisted as u64, "more cell")));
+        for fault in faults.into_iter().take(MOST_FAULTS).chain(more) {
+            notify(&format!("warning: {fault}"));
+            self.warnings.push(fault);
+        }
+        lacks_marks
+    }
+
+    pub fn keep_warnings(&mut self, notes: impl IntoIterator<Item = String>) {
+        for note in notes {
+            let warning = note.strip_prefix("warning: ").filter(|text| self.warnings.iter().all(|known| known != text));
+            self.warnings.extend(warning.map(str::to_owned));
         }
     }
 
@@ -96,10 +128,15 @@ impl RunOnDisk {
     pub fn write_labels(&mut self) -> anyhow::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let updated = reopen_labels(&self.dir, self.data.as_deref()).and_then(|mut opened| {
-            update_file(&mut opened)?;
-            restore_missing_rows(&mut opened, file)
+            let mut notes = update_file(&mut opened)?;
+            notes.extend(restore_missing_rows(&mut opened, file)?);
+            Ok(notes)
         });
-        updated.with_context(|| format!("the decisions are saved, but {} is not updated", shell::path(file)))?;
+        let notes =
+            updated.with_context(|| format!("the decisions are saved, but {} is not updated", shell::path(file)))?;
+        self.keep_warnings(notes);
+        // Reading its own changes would drop those warnings. The next update reads the file in any case.
+        self.stamps = self.read_stamps();
         self.is_written = true;
         Ok(())
     }

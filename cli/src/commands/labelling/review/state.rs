@@ -9,7 +9,7 @@ use quorum_preflight::prepare::labelled_run::{Reopened, Standing};
 use quorum_preflight::prepare::stored_run::RowIndex;
 use quorum_store::rundir::reviewed;
 use quorum_votes::inputs::RunInputs;
-use quorum_votes::known::{ChangedLabel, Guess, KnownLabel, Origin, Review};
+use quorum_votes::known::{ChangedLabel, Guess, KnownLabel, Origin, Place, Review};
 use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -102,15 +102,28 @@ impl ReviewState {
         self.decisions.chunk_by(are_together).rev()
     }
 
+    /// The last step on the page. What a person has typed into a file since is taken back only there.
     pub fn last_step(&self) -> &[KnownLabel] {
-        self.list_steps().next().unwrap_or_default()
+        let mut typed = HashSet::new();
+        let is_on_page = |step: &&[KnownLabel]| {
+            typed.extend(
+                step.iter()
+                    .filter(|label| label.is_from_file || label.place == Place::Sheet)
+                    .map(|label| label.item.clone()),
+            );
+            step.iter().any(|label| !typed.contains(&label.item))
+        };
+        self.list_steps().find(is_on_page).unwrap_or_default()
     }
 
     /// Takes back the last step, among the rows that the person can see.
     pub fn undo(&mut self) -> anyhow::Result<()> {
-        for _ in self.last_step() {
-            reviewed::undo(&self.dir, |label| self.find_record(&label.item).is_some())
-                .context("the decision still stands")?;
+        for decision in self.last_step() {
+            let is_same = |label: &KnownLabel| {
+                label.decided == decision.decided
+                    && self.rows.by_item(&label.item).is_some_and(|key| key.item == decision.item)
+            };
+            reviewed::undo(&self.dir, is_same).context("the decision still stands")?;
         }
         self.has_just_undone = true;
         self.reload_after_step()
@@ -127,7 +140,10 @@ impl ReviewState {
 
     /// Leaves the labels' file in step with the decisions, however the review has ended. Returns the closing lines.
     pub fn stop(&mut self) -> Vec<String> {
-        let has_work = !self.decisions.is_empty() || self.has_just_undone || self.on_disk.has_edits;
+        let has_work = !self.decisions.is_empty()
+            || self.has_just_undone
+            || self.on_disk.has_edits
+            || self.on_disk.shows_decisions;
         if has_work
             && !self.is_finished
             && let Err(error) = self.finish()

@@ -48,7 +48,7 @@ impl ReviewState {
     /// # Errors
     /// It is no answer, or it may be a typo and the person has not `confirmed` it.
     pub(super) fn read_answer(&self, record: &Record, text: &str, confirmed: bool) -> anyhow::Result<Option<String>> {
-        if self.list_versions(record.row).iter().any(|(answer, _)| answer.as_deref() == Some(text)) {
+        if self.list_versions(record.row).iter().any(|(version, _)| version.answer.as_deref() == Some(text)) {
             return Ok(Some(text.into()));
         }
         if let Some(question) = &record.field {

@@ -31,26 +31,25 @@ pub(super) fn export_labels(dir: &Path, data: Option<&Path>, to: &Path, links: b
 
     let mut notes = stored_run.changes();
     let mut labels = read_current_labels(&stored_run)?.labels;
-    let mut edited = Vec::new();
-    if let Some(file) = LabelsFile::open(&stored_run.run)? {
-        let edits = file.edits(&stored_run.inputs, &stored_run.rows, &labels)?;
-        notes.extend(edits.notes);
-        edited = edits.labels;
-    }
-    labels.extend(edited.iter().cloned());
+    let file = LabelsFile::open(&stored_run.run)?;
+    let edits = file.map(|file| file.edits(&stored_run.inputs, &stored_run.rows, &labels)).unwrap_or_default();
+    edits.check()?;
+    edits.remove_retracted(&mut labels);
+    labels.extend(edits.labels.iter().cloned());
+    notes.extend(edits.notes.iter().cloned());
     for note in &notes {
         notify(note);
     }
 
     let labelled = relabel_and_warn(&mut stored_run, &labels)?;
     let has_runner_ups = Revisions::load(&stored_run.run)?.has_runner_up;
-    let table = LabelTable::new(&stored_run.inputs, &labelled, has_runner_ups)?;
+    let table = LabelTable::new(&stored_run.inputs, &labelled, &labels, has_runner_ups)?;
     let write = || destination.write(&stored_run.inputs, &table);
     let mut summary = destination.describe(&stored_run.inputs, &table, to);
     if matches!(&destination, Destination::Table(file) if file.is_workbook()) {
         // A workbook of an earlier export may come back under this name.
         let mut revisions = if may_replace { load_revisions(&copy, &stored_run.inputs)? } else { Revisions::default() };
-        copy_run(&stored_run, edited, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
+        copy_run(&stored_run, edits, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
         table.record_in(&mut revisions);
         revisions.publish(&copy, write)?;
         summary +=

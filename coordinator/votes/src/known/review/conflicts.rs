@@ -12,7 +12,8 @@ impl Review {
         let answer = self.guess_at(index).answer.map(str::to_owned);
         let place = if label.skipped { Place::Vote } else { label.find_place() };
         let rivals = Vec::from_iter(label.rivals.iter().filter(|rival| rival.answer != answer).cloned());
-        (!rivals.is_empty()).then_some(Conflict { standing: Version { answer, place }, rivals })
+        let standing = Version { answer, place, item_ids: label.item_ids.clone() };
+        (!rivals.is_empty()).then_some(Conflict { standing, rivals })
     }
 
     /// A row's label as outputs and ledgers have it.

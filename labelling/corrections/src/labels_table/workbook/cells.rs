@@ -145,7 +145,7 @@ pub(super) fn parse_column(reference: &str) -> usize {
     letters.fold(0, |column, letter| 26 * column + usize::from(letter - b'A') + 1).saturating_sub(1)
 }
 
-fn name_column(column: usize) -> String {
+pub(super) fn name_column(column: usize) -> String {
     let before = (column / 26).checked_sub(1).map(name_column).unwrap_or_default();
     format!("{before}{}", char::from(b'A' + (column % 26) as u8))
 }

@@ -30,6 +30,10 @@ type Archive<'a> = ZipArchive<Cursor<&'a [u8]>>;
 pub const MAX_WORKBOOK_BYTES: u64 = 128 << 20;
 const WORKBOOK: &str = "xl/workbook.xml";
 const RELATIONSHIPS: &str = "xl/_rels/workbook.xml.rels";
+const TYPES: &str = "[Content_Types].xml";
+const PROPERTIES: &str = "docProps/app.xml";
+/// The properties of a workbook that `label` wrote have this.
+const OWN_VERSION: &str = "<AppVersion>12.0000</AppVersion>";
 const STYLES: &str = "xl/styles.xml";
 const UNKNOWN_LAYOUT: &str = "the workbook has an unusual layout; save it again with Excel or LibreOffice";
 /// The names that `label` gives the sheet of labels.
@@ -91,6 +95,17 @@ impl Workbook {
             Ok(find_elements(&read_part(&mut archive, WORKBOOK)?, "sheet")?.len())
         };
         count().map_err(io::Error::other)
+    }
+
+    pub fn has_tables(&self) -> bool {
+        let types = ZipArchive::new(Cursor::new(&self.bytes[..])).map(|mut archive| read_part(&mut archive, TYPES));
+        matches!(types, Ok(Ok(xml)) if xml.contains("spreadsheetml.table+xml"))
+    }
+
+    /// Whether it may have a person's comments or colours. Any program that adds some writes its own properties.
+    pub fn may_have_markup(&self) -> io::Result<bool> {
+        let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..])).map_err(io::Error::other)?;
+        Ok(!read_part(&mut archive, PROPERTIES).is_ok_and(|xml| xml.contains(OWN_VERSION)))
     }
 
     /// The workbook with new contents in some of its sheets, each given with its name.
@@ -219,7 +234,11 @@ fn write_changes(xml: &str, cells: &Delimited, changes: Changes, writer: CellWri
     let columns = cells.columns();
     let image_column = columns.iter().find(|(column, _)| column.name == "image").map(|(_, at)| *at);
     let unlinked = image_column.map(|column| drop_links(xml, column, &changes)).transpose()?;
-    let sheet = writer.replace_cells(unlinked.as_deref().unwrap_or(xml), changes)?;
+    let last_heading = changes.get(&cells.header).and_then(|headings| headings.keys().max().copied());
+    let mut sheet = writer.replace_cells(unlinked.as_deref().unwrap_or(xml), changes)?;
+    if let Some(column) = last_heading {
+        sheet = rows::widen_filter(&sheet, column)?;
+    }
     // Quorum computes no formulas, so it needs the stored values of its own columns.
     formulas::drop_stored_values(&sheet, |reference| columns.iter().any(|(_, at)| *at == parse_column(reference)))
 }

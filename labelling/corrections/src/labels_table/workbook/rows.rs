@@ -1,6 +1,6 @@
 //! Moves, adds and removes whole rows in the XML of a list's sheet.
 
-use super::cells::parse_column;
+use super::cells::{name_column, parse_column};
 use super::xml::{Element, find_elements, replace_elements};
 use super::{Result, UNKNOWN_LAYOUT};
 use crate::labels_table::lists::ArrangedList;
@@ -36,6 +36,20 @@ pub(super) fn arrange_rows(sheet: &str, list: &ArrangedList) -> Result<String> {
     })?;
     let sheet = replace_elements(&sheet, "autoFilter", |filter| Ok(Some(set_last_row(filter, "ref", last))))?;
     // Readers that trust this optional element would miss the new rows.
+    replace_elements(&sheet, "dimension", |_| Ok(Some(String::new())))
+}
+
+/// Lets the sheet's filter reach this column, so that sorting moves it with the others.
+pub(super) fn widen_filter(sheet: &str, column: usize) -> Result<String> {
+    let sheet = replace_elements(sheet, "autoFilter", |mut filter| {
+        let range = filter.read_attribute("ref").unwrap_or_default();
+        let Some((start, end)) = range.split_once(':').filter(|(_, end)| parse_column(end) < column) else {
+            return Ok(None);
+        };
+        let last_row = end.trim_start_matches(char::is_alphabetic);
+        filter.set_attribute("ref", &format!("{start}:{}{last_row}", name_column(column)));
+        Ok(Some(filter.wrap(filter.content)))
+    })?;
     replace_elements(&sheet, "dimension", |_| Ok(Some(String::new())))
 }
 

@@ -62,7 +62,9 @@ impl Form {
         let keep = |cell: &Value| json!({"label": cell["label"]});
         let mut total = keep(&fields[5]["cell"]);
         let mut rows: Vec<Vec<Value>> = Vec::new();
+        let mut ids = Vec::new();
         for row in fields[4]["list"]["rows"].as_array().unwrap().iter().filter(|row| row["is_kept"] == true) {
+            ids.push(row["id"].clone());
             rows.push(row["cells"].as_array().unwrap().iter().map(keep).collect());
         }
         for &(name, amount) in amounts {
@@ -72,10 +74,12 @@ impl Form {
                 None => rows.push([name, "1", amount].map(|text| json!({"typed": text})).into()),
             }
         }
-        let answers = json!({fields[4]["item"].as_str().unwrap(): rows, fields[5]["item"].as_str().unwrap(): total});
+        ids.resize(rows.len(), "".into());
+        let list = fields[4]["item"].as_str().unwrap();
+        let answers = json!({list: rows, fields[5]["item"].as_str().unwrap(): total});
         page.post(json!({
             "action": "confirm", "item": self.0["item"], "seen": self.0["seen"], "answers": answers, "picked": true,
-            "as_form": true,
+            "as_form": true, "row_ids": {list: ids},
         }))
     }
 }
@@ -99,14 +103,16 @@ impl Sheet {
         match self.items.iter_mut().find(|item| item["name"] == name) {
             _ if name == TOTAL => drop(self.documents[0].insert(TOTAL.into(), amount.into())),
             Some(item) => drop(item.insert("amount".into(), amount.into())),
-            None => {
-                let mut item: Line = self.items[0].keys().map(|key| (key.clone(), String::new())).collect();
-                let cells = [("image", "0142.pdf"), ("name", name), ("quantity", "1"), ("amount", amount)];
-                item.extend(cells.map(|(key, text)| (key.to_owned(), text.to_owned())));
-                self.items.push(item);
-            }
+            None => self.add(name, "1", amount),
         }
         self.save(project);
+    }
+
+    pub fn add(&mut self, name: &str, quantity: &str, amount: &str) {
+        let mut item: Line = self.items[0].keys().map(|key| (key.clone(), String::new())).collect();
+        let cells = [("image", "0142.pdf"), ("name", name), ("quantity", quantity), ("amount", amount)];
+        item.extend(cells.map(|(key, text)| (key.to_owned(), text.to_owned())));
+        self.items.push(item);
     }
 
     pub fn save(&self, project: &Project) {

@@ -137,12 +137,12 @@ fn an_old_copy_of_a_corrected_list_differs_from_typing_its_values_again() {
     let old_copy = correct("168.4", "111.5");
     let newest = correct("111.5", "222.5");
     let typed_again = newest.replace("222.5", "111.5");
-    let without_hash = old_copy.replace("list_hash", "note");
+    let without_revision = old_copy.replace("quorum_revision", "note");
     for (saved, amount, note) in [
-        (old_copy.replace("119.85", "5"), 222.5, "or “111.5” before that"),
+        (old_copy.replace("119.85", "5"), 222.5, "1 correction"),
         (old_copy, 222.5, "is an older copy"),
         (typed_again, 111.5, "1 correction"),
-        (without_hash, 111.5, "changed back"),
+        (without_revision, 222.5, "has a conflict"),
     ] {
         fs::write(project.at("out.items.csv"), saved).unwrap();
         let (line, said) = run_to_line(&project, "export out.csv");

@@ -163,3 +163,93 @@ fn a_correction_follows_its_items_name_and_joins_changes_of_its_other_cells() {
     let items = run_to_line(&project, "export out.csv").0["items"].take();
     assert_eq!(items[3], json!({"name": "Stool", "quantity": 9, "amount": 44.0}));
 }
+
+#[test]
+fn a_new_item_takes_neither_the_correction_nor_the_note_of_a_deleted_one() {
+    for is_sheet_first in [true, false] {
+        let project = label("out.csv");
+        let page = Page::open(&project, "out.csv");
+        let form = Form::load(&page);
+        let mut sheet = Sheet::open(&project);
+        sheet.items.iter_mut().for_each(|item| drop(item.insert("note".into(), format!("see {}", item["name"]))));
+        sheet.items.pop();
+        sheet.add("Castor set", "7", "876");
+        if is_sheet_first {
+            sheet.save(&project);
+        }
+        form.confirm(&page, &[("Office chair", "6")]);
+        sheet.save(&project);
+
+        let state = page.post(json!({"action": "finish", "as_form": true}));
+        assert!(state["document"]["conflicts"].to_string().contains("the item “Office chair"), "{state}");
+        let items = Sheet::open(&project).items;
+        let added = items.iter().find(|item| item["name"] == "Castor set").unwrap();
+        assert_eq!((added["amount"].parse(), added["note"].as_str()), (Ok(876.0), ""));
+    }
+}
+
+#[test]
+fn old_values_that_are_typed_back_hold_and_each_replaced_file_is_kept() {
+    let project = label("out.csv");
+    let written = project.read("out.csv");
+    let pairs = [["1514.7", "1600.5"], ["2026-03-14", "2026-04-15"]];
+    for (from, to) in [(0, 1), (1, 0)] {
+        let edited = pairs.iter().fold(project.read("out.csv"), |text, pair| text.replace(pair[from], pair[to]));
+        assert!(edited != written && pairs.iter().all(|pair| edited.contains(pair[to])), "{edited}");
+        fs::write(project.at("out.csv"), &edited).unwrap();
+        Page::open(&project, "out.csv").finish();
+
+        let line = run_to_line(&project, "export out.csv").0.to_string();
+        assert!(pairs.iter().all(|pair| line.contains(pair[to])) && !line.contains("conflict"), "{line}");
+        let mut copies = fs::read_dir(project.at("out.csv.run/replaced")).unwrap();
+        assert!(copies.any(|copy| fs::read_to_string(copy.unwrap().path()).unwrap() == edited));
+    }
+}
+
+#[test]
+fn a_sheet_that_stayed_open_does_not_repeat_its_earlier_edit() {
+    let project = label("out.csv");
+    let mut sheet = Sheet::open(&project);
+    sheet.edit(&project, LAMP, "21");
+    let page = Page::open(&project, "out.csv");
+    Form::load(&page).confirm(&page, &[(LAMP, "22")]);
+    page.interrupt();
+    sheet.edit(&project, PAPER, "5");
+    let (line, _) = run_to_line(&project, "export out.csv");
+    assert_eq!((list_amounts(&line), line["error"].as_str()), (vec![5.0, 168.4, 22.0, 876.0], None));
+}
+
+#[test]
+fn a_comment_outlasts_new_labels() {
+    let project = label("out.xlsx");
+    let comments =
+        r#"<comments><commentList><comment ref="B2"><text><t>4711</t></text></comment></commentList></comments>"#;
+    let properties = "<Properties><Application>LibreOffice</Application></Properties>";
+    save_parts(&project, &[("xl/comments1.xml", comments.to_owned()), ("docProps/app.xml", properties.to_owned())]);
+    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.xlsx --continue"));
+    assert!(read_part(&project, "xl/comments1.xml").contains("4711"));
+    assert_eq!(list_amounts(&run_to_line(&project, "export out.xlsx").0)[1], 163.4);
+}
+
+#[test]
+fn the_page_names_an_item_without_a_document() {
+    let project = label("out.csv");
+    let mut sheet = Sheet::open(&project);
+    sheet.add("Pen", "1", "2");
+    sheet.items[4].insert("image".into(), String::new());
+    sheet.save(&project);
+    let state = Page::open(&project, "out.csv").state();
+    assert!(state["warnings"].to_string().contains("names no document"), "{state}");
+}
+
+#[test]
+fn a_workbooks_filter_reaches_the_ids_that_it_gets() {
+    let project = label("out.xlsx");
+    let strings = "xl/sharedStrings.xml";
+    let renamed = read_part(&project, strings).replace("quorum_", "other_");
+    save_parts(&project, &[(strings, renamed)]);
+    let items = "xl/worksheets/sheet2.xml";
+    assert!(read_part(&project, items).contains(r#"ref="A1:K5""#));
+    Page::open(&project, "out.xlsx").state();
+    assert!(read_part(&project, items).contains(r#"<autoFilter ref="A1:M5""#), "{}", read_part(&project, items));
+}

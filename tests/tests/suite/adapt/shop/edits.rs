@@ -132,6 +132,7 @@ fn neither_a_stale_copy_nor_a_kill_turns_an_old_label_into_a_correction() {
     Page::open(&project, "out.csv").finish();
     assert_eq!(project.decided("out.csv"), ["0=pear", "1=green", "2=kiwi"]);
 
-    project.put("out.csv", &stale.replace("by votes.csv", "by other.csv"));
+    let revision = project.cells("out.csv", "quorum_revision").remove(&0).unwrap();
+    project.put("out.csv", &project.read("out.csv").replace(&revision, "r0123456789ab"));
     assert!(Page::open(&project, "out.csv").refusal(json!({"action": "finish"})).contains("written by another run"));
 }

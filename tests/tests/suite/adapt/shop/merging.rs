@@ -117,3 +117,119 @@ fn a_sheet_that_stayed_open_does_not_type_over_a_decision_that_it_never_showed()
     Page::open(&project, "out.csv").finish();
     assert_eq!(project.cells("out.csv", "error")[&0], "conflict: “kiwi” in the sheet or “plum” in the review");
 }
+
+#[test]
+fn a_lone_number_without_its_zeros_is_asked_about() {
+    let project = Project::shop(3);
+    project.vote(&["00142", "red", "blue"]);
+    project.output_of(&format!("{LABEL} --to out.csv"));
+    project.edit("out.csv", 0, "142");
+    let row = Page::open(&project, "out.csv").state()["row"].take();
+    assert_eq!([&row["options"][0]["answer"], &row["options"][1]["answer"]], ["00142", "142"], "{row}");
+}
+
+#[test]
+fn the_page_says_why_deleted_rows_are_back() {
+    let (project, page) = open_review(4);
+    project.put("out.csv", &String::from_iter(project.read("out.csv").split_inclusive('\n').take(2)));
+    let state = page.post(json!({"action": "finish"}));
+    assert!(state["warnings"].to_string().contains("are back, because"), "{state}");
+    assert_eq!(project.cells("out.csv", "label").len(), 4);
+}
+
+#[test]
+fn undo_takes_back_only_what_was_done_on_the_page() {
+    let (project, page) = open_review(4);
+    page.pick("3.png", "fig");
+    for (photo, label) in ["teal", "plum", "kiwi"].into_iter().enumerate() {
+        project.edit("out.csv", photo, label);
+    }
+    page.state();
+    for _ in 0..2 {
+        page.post(json!({"action": "undo"}));
+    }
+    page.finish();
+    assert_eq!(project.decided("out.csv"), ["0=teal", "1=plum", "2=kiwi"]);
+}
+
+#[test]
+fn the_page_names_a_typo_and_reads_the_other_edits() {
+    let project = Project::shop(9);
+    project.vote(&["apple", "pear", "lime"]);
+    project.output_of(&format!("{LABEL} --to out.csv"));
+    project.edit("out.csv", 0, "pear");
+    project.edit("out.csv", 1, "aple");
+    let page = Page::open(&project, "out.csv");
+    let warnings = page.state()["warnings"].to_string();
+    assert!(warnings.contains("line 3") && warnings.contains("aple"), "{warnings}");
+    assert_eq!(page.post(json!({"action": "row", "item": page.items()["0.png"]}))["answer"], "pear");
+}
+
+#[test]
+fn the_voters_decide_a_correction_that_is_cleared() {
+    let (project, page) = open_review(3);
+    page.pick("0.png", "teal").finish();
+    drop(page);
+    project.edit("out.csv", 0, "");
+    project.output_of("export out.csv --to before.csv");
+    Page::open(&project, "out.csv").finish();
+    project.output_of("export out.csv --to after.csv");
+    for file in ["before.csv", "out.csv", "after.csv"] {
+        assert_eq!(project.cells(file, "label")[&0], "red", "{file}");
+    }
+}
+
+#[test]
+fn decisions_that_were_undone_before_a_kill_leave_the_file() {
+    let (project, page) = open_review(3);
+    page.pick("0.png", "teal").finish();
+    drop(page);
+    Page::open(&project, "out.csv").post(json!({"action": "undo"}));
+    Page::open(&project, "out.csv").interrupt();
+    assert_eq!(project.decided("out.csv"), [""; 0]);
+}
+
+#[test]
+fn a_correction_that_is_cleared_and_typed_again_stays() {
+    let (project, page) = open_review(3);
+    page.pick("0.png", "teal").finish();
+    drop(page);
+    let page = Page::open(&project, "out.csv");
+    for label in ["", "teal"] {
+        project.edit("out.csv", 0, label);
+        page.state();
+    }
+    page.finish();
+    assert_eq!(project.decided("out.csv"), ["0=teal"]);
+}
+
+#[test]
+fn a_second_number_without_its_zeros_leaves_the_choice_for_the_first() {
+    let project = Project::shop(3);
+    project.vote(&["00142", "00143", "blue"]);
+    project.output_of(&format!("{LABEL} --to out.csv"));
+    project.edit("out.csv", 0, "142");
+    let page = Page::open(&project, "out.csv");
+    answer_row(&page, &page.state()["row"], &"142".into());
+    project.edit("out.csv", 1, "143");
+    page.finish();
+    assert_eq!(project.decided("out.csv"), ["0=142"]);
+}
+
+#[test]
+fn an_edit_of_a_line_without_a_revision_is_a_conflict_that_undo_leaves_alone() {
+    for typed in ["plum", ""] {
+        let (project, page) = open_review(3);
+        page.pick("0.png", "teal").finish();
+        drop(page);
+        project.resave("out.csv", |line| line.retain(|column, _| !column.starts_with("quorum_")));
+        project.edit("out.csv", 0, typed);
+        let page = Page::open(&project, "out.csv");
+        if !typed.is_empty() {
+            assert_eq!(page.post(json!({"action": "undo"}))["conflicts"], 1);
+        }
+        page.finish();
+        project.output_of("export out.csv --to export.csv");
+        assert_eq!(project.decided("export.csv"), ["0=teal"]);
+    }
+}

@@ -13,6 +13,7 @@ struct Decision {
     photo: usize,
     /// Empty if no answer fits.
     answer: String,
+    is_on_page: bool,
 }
 
 /// A folder, and what its labels should be.
@@ -63,20 +64,26 @@ impl World {
         let name = self.draw_from(self.under_review()).unwrap();
         let answer = (self.draw(5) > 0).then(|| self.new_answer());
         page.pick(&name, answer.clone());
-        self.journal.push(Decision { photo: number(&name), answer: answer.unwrap_or_default() });
+        self.journal.push(Decision { photo: number(&name), answer: answer.unwrap_or_default(), is_on_page: true });
     }
 
     fn undo(&mut self, page: &Page) {
         page.post(json!({"action": "undo"}));
         let shown = Vec::from_iter(self.under_review().iter().map(|name| number(name)));
-        if let Some(last) = self.journal.iter().rposition(|decision| shown.contains(&decision.photo)) {
+        let mut typed = BTreeSet::new();
+        let may_go = |decision: &Decision| {
+            typed.extend((!decision.is_on_page).then_some(decision.photo));
+            shown.contains(&decision.photo) && !typed.contains(&decision.photo)
+        };
+        if let Some(last) = self.journal.iter().rposition(may_go) {
             self.journal.remove(last);
         }
     }
 
     fn edit(&mut self) {
         let at = self.draw(self.labelled.len());
-        let decision = Decision { photo: *self.labelled.iter().nth(at).unwrap(), answer: self.new_answer() };
+        let decision =
+            Decision { photo: *self.labelled.iter().nth(at).unwrap(), answer: self.new_answer(), is_on_page: false };
         self.project.edit(&self.output, decision.photo, &decision.answer);
         self.journal.push(decision);
     }
@@ -109,7 +116,11 @@ impl World {
         let answer = self.new_answer();
         self.project.resave(&sheet, |line| {
             line.insert("answer".into(), answer.clone());
-            self.journal.push(Decision { photo: number(&line["file_name"]), answer: answer.clone() });
+            self.journal.push(Decision {
+                photo: number(&line["file_name"]),
+                answer: answer.clone(),
+                is_on_page: false,
+            });
         });
         self.read_sheet(&sheet);
         self.sheets.push(sheet);

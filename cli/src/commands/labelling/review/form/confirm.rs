@@ -6,8 +6,15 @@ use anyhow::ensure;
 use quorum_data::Record;
 use quorum_data::schema::{FieldQuestion, Item, ItemSchema};
 use quorum_votes::known::{KnownLabel, Origin, read_item_cell};
+use quorum_votes::lists::{StatedId, inherit_ids};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+
+/// Both are by the item of a field's cell.
+pub(in crate::commands::labelling::review) struct Form {
+    pub answers: HashMap<String, FormAnswer>,
+    pub row_ids: HashMap<String, Vec<Option<String>>>,
+}
 
 /// What the form has for a field.
 #[derive(Deserialize)]
@@ -71,21 +78,21 @@ fn read_rows(schema: &ItemSchema, rows: &[Vec<FormCell>]) -> Result<String, Form
 }
 
 impl ReviewState {
-    /// Saves the `answers`, by their items, for the document that was opened at the cell `item`. Its other fields are
+    /// Saves the `form` of the document that was opened at the cell `item`. Its other fields are
     /// skipped, unless the person picked it. The form showed the labels up to the time `seen`.
     pub(in crate::commands::labelling::review) fn confirm_document(
         &mut self,
         item: &str,
-        answers: &HashMap<String, FormAnswer>,
+        form: &Form,
         is_picked: bool,
         seen: u64,
     ) -> anyhow::Result<Option<FormRefusal>> {
-        let decisions = match self.rewind(seen, |shown| shown.read_form(item, answers, is_picked))? {
+        let decisions = match self.rewind(seen, |shown| shown.read_form(item, form, is_picked))? {
             Ok(decisions) => decisions,
             Err(refusal) => return Ok(Some(refusal)),
         };
         let cells = self.inputs.train().cells_in(self.require_record(item)?.input_row());
-        let left_open = cells.iter().filter(|cell| !answers.contains_key(&cell.content()));
+        let left_open = cells.iter().filter(|cell| !form.answers.contains_key(&cell.content()));
         let conflicts = left_open.map(|cell| cell.row).filter(|&row| self.review.find_conflict(row).is_some());
         self.postponed.extend(Vec::from_iter(conflicts));
         self.save_batch(self.merge_with_unseen(decisions, seen, Intent::Form))?;
@@ -96,9 +103,10 @@ impl ReviewState {
     fn read_form(
         &self,
         item: &str,
-        answers: &HashMap<String, FormAnswer>,
+        form: &Form,
         is_picked: bool,
     ) -> anyhow::Result<Result<Vec<KnownLabel>, FormRefusal>> {
+        let answers = &form.answers;
         let opened = self.require_record(item)?;
         // A form that is no longer due comes from a second tab or a repeated request. Its work must not be lost.
         let due = self.find_due(true).filter(|(record, _)| !is_picked && record.row == opened.row);
@@ -127,9 +135,36 @@ impl ReviewState {
             };
             if is_new {
                 let skipped = answer.is_none();
-                decisions.push(KnownLabel { shown, skipped, ..KnownLabel::new(cell, answer, find_origin(cell)) });
+                let item_ids = self.name_rows(cell, form, answer.as_deref());
+                decisions.push(KnownLabel {
+                    shown,
+                    skipped,
+                    item_ids,
+                    ..KnownLabel::new(cell, answer, find_origin(cell))
+                });
             }
         }
         Ok(Ok(decisions))
+    }
+
+    /// The ids of the items in a list's `answer`.
+    fn name_rows(&self, cell: &Record, form: &Form, answer: Option<&str>) -> Vec<String> {
+        let Some(schema) = cell.field.as_ref().and_then(|question| question.field.items()) else { return Vec::new() };
+        let mut shown = self.find_version(&cell.content(), self.current_answer(cell)).list_items(schema);
+        for (rival, _) in self.list_versions(cell.row) {
+            let others = Vec::from_iter(
+                rival.list_items(schema).into_iter().filter(|other| shown.iter().all(|item| item.id != other.id)),
+            );
+            shown.extend(others);
+        }
+        let items = schema.read_label(answer.unwrap_or_default());
+        let to_stated = |id: &Option<String>| match id.as_deref() {
+            None => StatedId::Unknown,
+            Some("") => StatedId::New,
+            Some(id) => StatedId::Id(id.to_owned()),
+        };
+        // A blank row is no item, and the ids then no longer line up.
+        let stated = form.row_ids.get(&cell.content()).filter(|ids| ids.len() == items.len());
+        inherit_ids(schema, &shown, &items, &Vec::from_iter(stated.into_iter().flatten().map(to_stated)))
     }
 }

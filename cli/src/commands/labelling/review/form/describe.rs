@@ -1,10 +1,10 @@
 //! A document as the form shows it. A field and a cell of a list are described alike.
 
 use crate::commands::labelling::review::state::{ReviewState, name_row};
-use quorum_data::schema::{ABSENT, FieldQuestion, Item, ItemSchema, is_disputed};
+use quorum_data::schema::{ABSENT, FieldQuestion, ItemSchema, is_disputed};
 use quorum_data::{Limits, Record};
-use quorum_votes::known::Guess;
-use quorum_votes::lists::{CastList, VotedItem, VotedList, trace_items};
+use quorum_votes::known::{Guess, Version};
+use quorum_votes::lists::{CastList, ListedItem, VotedItem, VotedList, interleave_ids};
 use serde_json::{Value, json};
 
 const A4: (u32, u32) = (210, 297);
@@ -40,24 +40,32 @@ impl ReviewState {
         field["item"] = record.content().into();
         field["by_person"] = guess.by_person.into();
         match question.field.items() {
-            Some(schema) => field["list"] = self.describe_list(schema, &guess),
+            Some(schema) => field["list"] = self.describe_list(record, schema, &guess),
             None => {
                 let readings = self.review.likeliest(record.row);
                 let answered = readings.iter().map(|(_, share)| share).sum();
                 let winner = guess.answer.map(|label| (label, guess.confidence));
                 field["cell"] = describe_cell(question, winner, readings, answered);
                 let versions = self.list_versions(record.row);
-                let label_of = |answer: &Option<String>| answer.clone().unwrap_or(question.absent_label().into());
-                offer_versions(&mut field["cell"], versions.iter().map(|(answer, place)| (label_of(answer), *place)));
+                let label_of = |version: &Version| version.answer.clone().unwrap_or(question.absent_label().into());
+                offer_versions(&mut field["cell"], versions.iter().map(|(version, place)| (label_of(version), *place)));
             }
         }
         Some(field)
     }
 
     /// Its rows, and the lists that a person can take in their place.
-    fn describe_list(&self, schema: &ItemSchema, guess: &Guess) -> Value {
+    fn describe_list(&self, record: &Record, schema: &ItemSchema, guess: &Guess) -> Value {
         let lists = self.review.find_lists(guess.row);
-        let voted = describe_vote(schema, lists);
+        let shown = self.find_version(&record.content(), guess.answer.map(str::to_owned)).list_items(schema);
+        let name_rows = |mut rows: Vec<Value>| {
+            let kept = Vec::from_iter(rows.iter_mut().filter(|row| row["is_kept"] == true));
+            if kept.len() == shown.len() {
+                kept.into_iter().zip(&shown).for_each(|(row, item)| row["id"] = item.id.as_str().into());
+            }
+            rows
+        };
+        let voted = describe_vote(schema, lists).map(|rows| if guess.by_person { rows } else { name_rows(rows) });
         let mut others = vec![json!({"name": "the vote", "rows": voted})];
         for (voter, name) in self.voters.iter().enumerate() {
             let own = lists.iter().find(|list| list.voter == voter);
@@ -66,7 +74,7 @@ impl ReviewState {
         let versions = self.list_versions(guess.row);
         let rows = match guess.answer.filter(|_| guess.by_person) {
             _ if !versions.is_empty() => Some(describe_versions(schema, &versions)),
-            Some(label) => describe_alone(schema, CastList::from_label(schema, label, 1.0).items),
+            Some(label) => describe_alone(schema, CastList::from_label(schema, label, 1.0).items).map(name_rows),
             None => voted,
         };
         let columns = Vec::from_iter(schema.columns().iter().map(|column| describe_column(column)));
@@ -121,46 +129,27 @@ fn offer_versions(cell: &mut Value, versions: impl Iterator<Item = (String, &'st
     cell["is_disputed"] = true.into();
 }
 
-/// A row of a list that has a conflict.
-struct ContestedRow {
-    /// Whether the standing list has it.
-    is_kept: bool,
-    /// Its cells in each version that has it.
-    versions: Vec<(Item, &'static str)>,
-}
-
 /// The rows of all versions of a list. The first version is the one that stands.
-fn describe_versions(schema: &ItemSchema, versions: &[(Option<String>, &'static str)]) -> Vec<Value> {
-    let mut rows = Vec::<ContestedRow>::new();
-    for (index, (label, place)) in versions.iter().enumerate() {
-        let items = schema.read_label(label.as_deref().unwrap_or_default());
-        let known = Vec::from_iter(rows.iter().map(|row| row.versions[0].0.clone()));
-        // The new rows, by the number of known ones before them.
-        let mut added = Vec::from_iter((0..=rows.len()).map(|_| Vec::new()));
-        let mut next = 0;
-        for (origin, item) in trace_items(schema, &known, &items).into_iter().zip(items) {
-            next = origin.map_or(next, |origin| origin + 1);
-            match origin {
-                Some(origin) => rows[origin].versions.push((item, place)),
-                None => added[next].push(ContestedRow { is_kept: index == 0, versions: vec![(item, place)] }),
-            }
-        }
-        let mut old = rows.into_iter();
-        rows = added.into_iter().flat_map(|new| new.into_iter().chain(old.next())).collect();
-    }
-
-    let describe_row = |row: &ContestedRow| {
-        let (first, first_place) = &row.versions[0];
+fn describe_versions(schema: &ItemSchema, versions: &[(Version, &'static str)]) -> Vec<Value> {
+    let lists = Vec::from_iter(versions.iter().map(|(version, place)| (version.list_items(schema), *place)));
+    let Some(((standing, _), rivals)) = lists.split_first() else { return Vec::new() };
+    let describe_row = |id: &str| {
+        let find = |(items, place): &(Vec<ListedItem>, &'static str)| {
+            Some((items.iter().find(|item| item.id == id)?.cells.clone(), *place))
+        };
+        let found = Vec::from_iter(lists.iter().filter_map(find));
+        let (first, first_place) = found.first()?;
         let mut cells = Vec::new();
         for column in schema.columns() {
             let mut cell = describe_cell(column, Some((&first[column.index], 1.0)), Vec::new(), 1.0);
-            offer_versions(&mut cell, row.versions.iter().map(|(item, place)| (item[column.index].clone(), *place)));
+            offer_versions(&mut cell, found.iter().map(|(item, place)| (item[column.index].clone(), *place)));
             cells.push(cell);
         }
-        let only = (row.versions.len() < versions.len()).then_some(first_place);
-        json!({"is_kept": row.is_kept, "share": 1.0, "only": only, "cells": cells})
+        let is_kept = standing.iter().any(|item| item.id == id);
+        let only = (found.len() < lists.len()).then_some(first_place);
+        Some(json!({"id": id, "is_kept": is_kept, "share": 1.0, "only": only, "cells": cells}))
     };
-    rows.iter().map(describe_row).collect()
+    interleave_ids(standing, rivals.iter().flat_map(|(items, _)| items)).into_iter().filter_map(describe_row).collect()
 }
 
 fn describe_alone(schema: &ItemSchema, items: Vec<Vec<Result<String, String>>>) -> Option<Vec<Value>> {

@@ -4,4 +4,4 @@ mod confirm;
 mod describe;
 mod pages;
 
-pub(super) use confirm::FormAnswer;
+pub(super) use confirm::{Form, FormAnswer};

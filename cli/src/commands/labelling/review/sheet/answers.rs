@@ -50,12 +50,12 @@ pub(super) struct MatchedLine<'a> {
 impl MatchedLine<'_> {
     /// The word that the person was told to confirm with.
     pub fn confirmation(&self) -> &str {
-        self.line.entry.history.written.as_ref().map_or(CONFIRMATIONS[0], |written| &written.confirmation)
+        self.line.entry.written.as_ref().map_or(CONFIRMATIONS[0], |written| &written.confirmation)
     }
 
     /// Whether a person seems to have changed the cell `pseudo_label`.
     pub fn is_typed_over(&self) -> bool {
-        let answer = match &self.line.entry.history.written {
+        let answer = match &self.line.entry.written {
             Some(written) => written.label.answer.clone(),
             None => self.state.current_answer(self.record),
         };
@@ -71,7 +71,7 @@ impl MatchedLine<'_> {
 
     /// Whether `pseudo_label` was changed to another answer of the run, which no spreadsheet does.
     fn has_other_answer(&self) -> bool {
-        self.line.entry.history.written.is_some()
+        self.line.entry.written.is_some()
             && self.is_typed_over()
             && is_answer(self.state, self.record, &self.line.pseudo_label)
     }
@@ -83,7 +83,7 @@ impl MatchedLine<'_> {
 
     /// The label that the line was written with. Without a record of that, the cell must still be one of the run's.
     fn find_shown_label(&self) -> Option<KnownLabel> {
-        if let Some(written) = &self.line.entry.history.written {
+        if let Some(written) = &self.line.entry.written {
             return Some(KnownLabel::new(self.record, written.label.answer.clone(), written.label.origin));
         }
 
@@ -107,7 +107,7 @@ impl MatchedLine<'_> {
     }
 
     fn origin(&self) -> Origin {
-        match &self.line.entry.history.written {
+        match &self.line.entry.written {
             Some(written) => written.label.origin,
             None if normalize_keyword(&self.line.chosen) == AT_RANDOM => Origin::Random,
             None => Origin::Doubtful,

@@ -163,7 +163,7 @@ fn list_items_with_images(state: &ReviewState) -> HashSet<String> {
 /// What a line's row can be recognised by.
 fn make_row_keys(line: &SheetLine) -> RowKeys {
     let mut keys = RowKeys { item: Some(line.entry.item.clone()), ..RowKeys::default() };
-    if let Some(written) = &line.entry.history.written {
+    if let Some(written) = &line.entry.written {
         keys.image_hash = written.image_hash.clone();
         keys.question = Some(written.question.clone());
     }
@@ -207,7 +207,7 @@ impl SheetImport {
                 continue;
             }
             ensure!(
-                line.entry.history.written.is_some() || former_items.contains(&line.entry.item),
+                line.entry.written.is_some() || former_items.contains(&line.entry.item),
                 "line {}: item {:?} is not of this run; restore the cell, or give the run that the file was written \
                  for",
                 line.number,
@@ -265,9 +265,9 @@ impl SheetImport {
             self.remark(ImportRemark::TypedOver, line);
         }
         let reading = CellReading { cell: cell.to_owned(), file: Some(self.file.clone()) };
-        if !line.entry.history.is_new(&reading, |last| !is_blank && self.means_the_same(row, last)) {
+        if !line.entry.is_new(&reading, |last| !is_blank && self.means_the_same(row, last)) {
             let has_same_answer = |last: &str| self.try_read_answer(row, last) == self.try_read_answer(row, cell);
-            if line.entry.history.is_new(&reading, has_same_answer) {
+            if line.entry.is_new(&reading, has_same_answer) {
                 self.remark(ImportRemark::Reformatted, line);
             }
             return Ok(());
@@ -288,7 +288,7 @@ impl SheetImport {
         }
 
         let mut entry = line.entry.clone();
-        entry.history.record(reading);
+        entry.record(reading);
         self.history.put(entry);
         Ok(())
     }
@@ -299,7 +299,7 @@ impl SheetImport {
             return Some(label);
         };
         // The line showed its pseudo-label until the person first answered it.
-        let last_read = row.line.entry.history.last_reading().and_then(|last| self.try_read_answer(row, &last.cell));
+        let last_read = row.line.entry.last_reading().and_then(|last| self.try_read_answer(row, &last.cell));
         // Writing the same answer in other words, such as `new: ANSWER`, insists on it.
         if last_read.as_ref() == Some(&label.answer) {
             return (!label.repeats(standing)).then_some(label);
