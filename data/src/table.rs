@@ -46,7 +46,9 @@ impl Cells {
         }
     }
 
-    fn to_array(&self) -> Result<ArrayRef, ArrowError> {
+    /// # Errors
+    /// A nested column has no keys.
+    pub fn to_array(&self) -> Result<ArrayRef, ArrowError> {
         Ok(match self {
             Self::Whole(values) => Arc::new(Int64Array::from_iter(values)),
             Self::Real(values) => Arc::new(Float64Array::from_iter(values)),

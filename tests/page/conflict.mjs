@@ -21,6 +21,9 @@ await inBrowser(shots, async (page, complaints, shot) => {
   const differences = await page.locator('#differences li').allTextContents();
   check(differences.length === 1 && ['777', '888'].every((value) => differences[0].includes(value)), `the page shows both values: ${differences}`);
   check(await page.locator(':focus').inputValue() === '888', 'the cell in conflict has the focus');
+  for (let presses = 0; presses < 3; presses++) await page.keyboard.press('Enter');
+  await page.waitForTimeout(1000);
+  check(await page.locator('#conflict').isVisible(), 'Enter alone settles nothing');
   await page.keyboard.press('ArrowDown');
   await page.locator('#confirm-form').click();
   await page.locator('#conflict').waitFor({ state: 'hidden' });

@@ -22,8 +22,14 @@ impl EarlierFiles {
         Self { run_dir: run_dir.into(), files: list_files(path, schema), schema: schema.cloned() }
     }
 
-    /// Makes room for what `write` writes with this `schema`, and comes back if that fails.
-    pub fn replace<T>(&self, schema: Option<&Schema>, write: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    /// Makes room for what `write` writes with this `schema`, and comes back if that fails. `warn` is told if a
+    /// person's additions stay behind.
+    pub fn replace<T>(
+        &self,
+        schema: Option<&Schema>,
+        write: impl FnOnce() -> anyhow::Result<T>,
+        warn: impl FnOnce(&str),
+    ) -> anyhow::Result<T> {
         let mut folders = (1..u32::MAX).map(|number| self.run_dir.join(format!("earlier-{number}")));
         let folder = folders.find(|folder| !folder.exists()).context("it has too many earlier outputs")?;
         fs::create_dir(&folder)?;
@@ -32,7 +38,7 @@ impl EarlierFiles {
         let moved = self.files.iter().filter(|file| file.exists()).try_for_each(|file| fs::rename(file, locate(file)));
         let written = moved.context("cannot move the earlier output").and_then(|()| write());
         if written.is_ok() {
-            self.carry_additions(&locate(&self.files[0]), schema);
+            self.carry_additions(&locate(&self.files[0]), schema, warn);
             for file in &self.files {
                 keep_access(&locate(file), file)?;
             }
@@ -47,12 +53,12 @@ impl EarlierFiles {
         written
     }
 
-    fn carry_additions(&self, moved: &Path, schema: Option<&Schema>) {
+    fn carry_additions(&self, moved: &Path, schema: Option<&Schema>, warn: impl FnOnce(&str)) {
         let path = &self.files[0];
         let is_table = path.is_file() && path.extension().is_some_and(|format| !format.eq_ignore_ascii_case("json"));
         let earlier = WrittenFile { path: moved, schema: self.schema.clone() };
         if is_table && let Err(error) = carry_own_parts(earlier, WrittenFile { path, schema: schema.cloned() }) {
-            notify(&format!(
+            warn(&format!(
                 "warning: the columns and sheets that you added are only in {}: {error}",
                 shell::path(moved)
             ));

@@ -39,21 +39,22 @@ pub(crate) fn update_file(opened: &mut Reopened) -> anyhow::Result<Vec<String>> 
     Ok(edits.notes)
 }
 
-/// Writes the updated file at `path` anew if it lacks rows of its run, as an older copy does. Returns a note.
-pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow::Result<Option<String>> {
+/// Writes the updated file at `path` anew if it lacks rows of its run, as an older copy does. Returns the warnings.
+pub(crate) fn restore_missing_rows(opened: &mut Reopened, path: &Path) -> anyhow::Result<Vec<String>> {
     if !Revisions::load(&opened.run)?.lacks_rows(&opened.rows, &opened.run.rows) {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     let schema = opened.inputs.train().schema().cloned();
     let earlier = EarlierFiles::new(path, &opened.run.dir, schema.as_ref());
-    earlier.replace(schema.as_ref(), || write_new_file(opened, path))?;
-    let note = format!(
+    let mut notes = Vec::new();
+    earlier.replace(schema.as_ref(), || write_new_file(opened, path), |note| notes.push(note.to_owned()))?;
+    notes.push(format!(
         "warning: the rows that were deleted from {} are back, because it has a line for each row of the data; to \
          leave some out, remove them from the data and repeat `label` with --continue",
         quorum_core::shell::path(path)
-    );
-    notify(&note);
-    Ok(Some(note))
+    ));
+    notes.iter().for_each(|note| notify(note));
+    Ok(notes)
 }
 
 /// Computes every row's label from a person's `labels`, and warns of their conflicts.

@@ -212,7 +212,7 @@ impl LabelJob {
             Ok(output.describe(inputs, &table, &options.to))
         };
         let written = match outdated {
-            Some(earlier) => earlier.on_disk.replace(inputs.train().schema(), publish)?,
+            Some(earlier) => earlier.on_disk.replace(inputs.train().schema(), publish, notify)?,
             None => publish()?,
         };
 

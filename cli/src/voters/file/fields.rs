@@ -1,5 +1,6 @@
 //! A voter's file with a column for each field of a schema, and perhaps a column of confidences beside it.
 
+use super::restored::RestoredCells;
 use super::strays::describe_strays;
 use super::table::{is_missing_number, parse_probability};
 use anyhow::{Context, ensure};
@@ -14,6 +15,7 @@ use serde_json::Value;
 
 pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) -> anyhow::Result<Ballots> {
     let table = FieldTable::read(source, schema, inputs.train()).map_err(anyhow::Error::msg)?;
+    let restored = RestoredCells::read(source.as_ref(), inputs);
     let mut notes = vec![format!("its fields vote, {}", table.matches.describe_keys())];
     notes.extend(table.values.notes.iter().cloned());
     let mut ballots = Ballots::with_capacity(table.matches.rows.len() * schema.questions.len());
@@ -37,7 +39,9 @@ pub(super) fn read_ballots(source: &str, schema: &Schema, inputs: &RunInputs) ->
             };
             let first_cell = questions[0].index;
             let cells = &inputs.train().cells_in(image.input_row())[first_cell..first_cell + questions.len()];
-            let field_ballots = match (table.values.read_vote(index, line), confidence) {
+            let written = restored.find_value(image, field);
+            let cell = written.as_ref().map_or_else(|| table.values.read_vote(index, line), FieldCell::Filled);
+            let field_ballots = match (cell, confidence) {
                 (FieldCell::Filled(value), _) => {
                     Ballot::from_value(inputs, field, cells, value, confidence.unwrap_or(1.0))
                 }

@@ -7,6 +7,7 @@
 
 mod fields;
 mod replies;
+mod restored;
 mod strays;
 mod table;
 
@@ -16,11 +17,13 @@ use quorum_cluster::logging::notify;
 use quorum_core::shell;
 use quorum_core::text::count;
 use quorum_data::Record;
+use quorum_data::dataset::Field;
 use quorum_preflight::prepare::file_of;
 use quorum_preflight::prepare::matching::{FoundKeys, find_keys, match_lines};
 use quorum_votes::ballot::{Ballot, Ballots};
 use quorum_votes::inputs::RunInputs;
 use replies::StoredReplies;
+use restored::RestoredCells;
 use std::collections::BTreeMap;
 use std::path::Path;
 use strays::describe_strays;
@@ -48,6 +51,14 @@ pub(super) fn read_ballots(source: &str, inputs: &RunInputs) -> anyhow::Result<B
     table.notes.extend(note);
     anyhow::ensure!(keys.len() == table.lines.len(), "it changed while it was read; repeat the command");
     let matches = match_lines(&keys, inputs.train(), Some(path)).require_any().map_err(anyhow::Error::msg)?;
+
+    let restored = if table.column == "label" { RestoredCells::read(path, inputs) } else { RestoredCells::default() };
+    for (record, indices) in &matches.rows {
+        let Some(label) = restored.find_label(record) else { continue };
+        for &index in indices {
+            table.lines[index].answer = Field { text: Some(label.to_owned()), ..Field::default() };
+        }
+    }
 
     let mut reader = BallotReader { inputs, column: &table.column, remarks: BTreeMap::new() };
     let mut ballots = Ballots::new();

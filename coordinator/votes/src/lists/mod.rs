@@ -26,5 +26,5 @@ mod vote;
 pub use ids::{ListedItem, StatedId, inherit_ids, read_items};
 pub use merge::{Side, interleave_ids, merge_lists};
 pub(crate) use read::ListReader;
-pub use score::{ItemPair, match_items, measure_f1};
+pub use score::measure_f1;
 pub use vote::{CastList, VotedItem, VotedList};

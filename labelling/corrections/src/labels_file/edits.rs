@@ -1,7 +1,7 @@
 //! Reads the cells that a person changed in a labels' file as corrections.
 
 use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes, refuse_formula};
-use super::lineage::{Basis, Descent};
+use super::lineage::Descent;
 use super::merge::{LineEdit, add_doubt};
 use super::revisions::CellText;
 use super::rewritten::may_become;
@@ -69,6 +69,18 @@ pub(super) struct LineChange {
     pub saved_ids: Option<Vec<String>>,
 }
 
+/// By line. One that is as it was written has no entry.
+type LineChanges = HashMap<usize, Result<LineChange, String>>;
+
+/// The label that a cell stands for, whatever a program has made of its text.
+pub struct RestoredCell {
+    pub key: RowKey,
+    pub field: Option<Arc<FieldQuestion>>,
+    /// `None` if a person has typed a value that needs no restoring.
+    pub label: Option<String>,
+    pub is_rewritten: bool,
+}
+
 /// What a line's text is read with.
 struct EditReader<'a> {
     inputs: &'a RunInputs,
@@ -94,11 +106,15 @@ impl LabelsFile {
         let reader =
             EditReader { inputs, rows, vocabulary: self.vocabulary(inputs), known, standing: find_standing(known) };
         let mut edits = Edits::default();
-        let mut changes = self.find_changes(&reader, &mut edits.notes);
+        let mut changes = self.find_changes(inputs, &reader.vocabulary, &mut edits.notes);
         // A program rewrites all cells of a kind, so a single one may well be a person's work.
         let is_lone = changes.values().flatten().map(|change| change.rewritten).sum::<usize>() == 1;
+        // An unchanged copy of a changed line does not take the change back.
+        let changed = self.lines().filter(|line| changes.contains_key(&line.index));
+        let changed_rows = HashSet::<_>::from_iter(changed.map(|line| line.descent.row));
         for line in self.lines() {
-            let change = changes.remove(&line.index).unwrap_or_else(|| Ok(LineChange::default()));
+            let unchanged = (!changed_rows.contains(&line.descent.row)).then(|| Ok(LineChange::default()));
+            let Some(change) = changes.remove(&line.index).or(unchanged) else { continue };
             let read = change.and_then(|mut change| {
                 let last_text = self.find_reading(&line).map(|cell| cell.text);
                 change.as_saved.take_if(|cell| !is_lone && last_text.as_ref() != Some(&cell.text));
@@ -116,6 +132,22 @@ impl LabelsFile {
         edits.notes.extend(self.notes(&edits));
         edits.notes.extend(self.table.warn_of_unread_parts());
         edits
+    }
+
+    /// All cells, for a reader that takes the file for a plain table.
+    pub fn restore_cells(&self, inputs: &RunInputs) -> Vec<RestoredCell> {
+        let mut changes = self.find_changes(inputs, &self.vocabulary(inputs), &mut Vec::new());
+        let restore = |line: TracedLine| {
+            let change = changes.remove(&line.index).unwrap_or_else(|| Ok(LineChange::default())).ok();
+            let is_rewritten = change.as_ref().is_some_and(|change| change.rewritten > 0);
+            let label = change.and_then(|change| match change.typed {
+                None => line.written.label.clone(),
+                Some(list) if change.saved_ids.is_some() => Some(list.text),
+                Some(cell) => strip_new_marker(&cell.text).map(str::to_owned),
+            });
+            RestoredCell { key: line.key.clone(), field: self.table.question(line.index).cloned(), label, is_rewritten }
+        };
+        self.lines().map(restore).collect()
     }
 
     fn find_reading(&self, line: &TracedLine) -> Option<CellText> {
@@ -146,16 +178,26 @@ impl LabelsFile {
             return Ok(());
         }
 
-        let question = self.table.question(line.index);
+        let key = reader.rows.find(line.key).unwrap_or(line.key);
+        let record = Record { field: self.table.question(line.index).cloned(), ..make_record(key) };
+        let place = |label: KnownLabel, item_ids: &[String]| KnownLabel {
+            item: key.item.clone(),
+            image_hash: key.image_hash.clone(),
+            origin: Origin::Picked,
+            place: Place::Sheet,
+            shown: line.written.label.clone(),
+            item_ids: item_ids.to_vec(),
+            ..label
+        };
         let read = |cell: &CellText, respellings: &mut Respellings| {
-            let label = match question {
-                Some(question) => read_field_label(line, question, &cell.text, reader.inputs, reader.rows)?,
-                None => read_label(line, &cell.text, reader, respellings)?,
+            let label = match &record.field {
+                Some(question) => read_field_label(&record, question, &cell.text, reader.inputs)?,
+                None => read_label(&record, &cell.text, reader, respellings)?,
             };
-            Ok::<_, String>(label.map(|label| KnownLabel { item_ids: cell.item_ids.clone(), ..label }))
+            Ok::<_, String>(label.map(|label| place(label, &cell.item_ids)))
         };
         let try_read = |cell: &CellText| read(cell, &mut Respellings::default()).ok().flatten();
-        let label = restore_label(line, question, reader.rows);
+        let label = place(KnownLabel::new(&record, line.written.label.clone(), Origin::Picked), &line.written.item_ids);
         let standing = reader.standing.get(label.item.as_str()).copied();
         let last_read = last_text.and_then(try_read);
         let was_cleared = last_text.is_some() && last_read.is_none();
@@ -165,7 +207,7 @@ impl LabelsFile {
         if let Some(typed) = &typed {
             match read(typed, &mut edits.respellings)? {
                 Some(label) => edit.label = label,
-                None if shows_standing && line.descent.basis == Basis::Named => {
+                None if shows_standing && line.descent.is_named => {
                     edits.retracted.extend(reader.known.iter().filter(|label| label.item == edit.label.item).cloned());
                     edits.cells.push((line.descent, Some(typed.clone())));
                     return Ok(());
@@ -224,7 +266,7 @@ impl LabelsFile {
     }
 
     /// The change in each line. With a schema, a field's whole column shows how its cells are to be read.
-    fn find_changes(&self, reader: &EditReader, notes: &mut Vec<String>) -> HashMap<usize, Result<LineChange, String>> {
+    fn find_changes(&self, inputs: &RunInputs, vocabulary: &Vocabulary, notes: &mut Vec<String>) -> LineChanges {
         let mut columns = BTreeMap::<_, Vec<TracedLine>>::new();
         for line in self.lines() {
             columns.entry(self.table.question(line.index).map(|question| question.index)).or_default().push(line);
@@ -233,7 +275,7 @@ impl LabelsFile {
         for lines in columns.values() {
             let cells = lines.iter().map(|line| ComparedCell::new(&self.table, line.index, line.written));
             let judge_plain = |line: &TracedLine| {
-                let change = self.find_change(line, reader.inputs, &reader.vocabulary);
+                let change = self.find_change(line, inputs, vocabulary);
                 self.judge_cell(line, change.map_err(|why| self.locate_fault(line, &why))?)
             };
             let found = match self.table.question(lines[0].index).map(|question| (question, question.field.items())) {
@@ -265,7 +307,7 @@ impl LabelsFile {
             CellChange::Typed(text) => LineChange { typed: Some(to_cell(text)), ..LineChange::default() },
             CellChange::Rewritten => {
                 let cell = ComparedCell::new(&self.table, line.index, line.written);
-                let as_saved = (!cell.text.is_empty() && !cell.is_rounded_by_program()).then(|| to_cell(cell.text));
+                let as_saved = (!cell.text.is_empty() && cell.may_be_typed()).then(|| to_cell(cell.text));
                 LineChange { rewritten: 1, as_saved, ..LineChange::default() }
             }
             _ => LineChange::default(),
@@ -348,60 +390,42 @@ impl LabelsFile {
     }
 }
 
-/// The label that `text` gives the line's row, whose images need not be at hand. `None` for a blank.
+/// The label that `text` gives a row, whose images need not be at hand. `None` for a blank.
 fn read_label(
-    line: &TracedLine,
+    record: &Record,
     text: &str,
     reader: &EditReader,
     respellings: &mut Respellings,
 ) -> Result<Option<KnownLabel>, String> {
-    let EditReader { inputs, rows, vocabulary, .. } = reader;
-    let key = rows.find(line.key).unwrap_or(line.key);
-    let record = make_record(key);
+    let EditReader { inputs, vocabulary, .. } = reader;
     if !vocabulary.answers.contains(text) {
         refuse_formula(text)?;
     }
-    let has_options = !inputs.uses_list(&record) && !inputs.choices(&record).is_empty();
+    let has_options = !inputs.uses_list(record) && !inputs.choices(record).is_empty();
+    let listed = inputs.config.data.choices.iter().filter_map(|names| names.first());
     let label = match vocabulary.answers.contains(text) && !has_options {
-        true => Some(KnownLabel::new(&record, Some(text.to_owned()), Origin::Given)),
+        true => Some(KnownLabel::new(record, Some(text.to_owned()), Origin::Given)),
         false => inputs
-            .known_label_among(&vocabulary.in_use, &record, restore_listed(text, inputs), Origin::Given)
+            .known_label_among(&vocabulary.in_use, record, restore_listed(text, listed), Origin::Given)
             .map_err(|unclear| unclear.to_string())?,
     };
-    if let Some(label) = &label {
-        respellings.observe(inputs, &record, text, label);
-    }
-    Ok(label.map(|label| place_label(label, line, key)))
+    Ok(label.inspect(|label| respellings.observe(inputs, record, text, label)))
 }
 
 /// The same for a field. The file's schema says which field a column is, and the present one may allow more values.
 fn read_field_label(
-    line: &TracedLine,
+    record: &Record,
     question: &Arc<FieldQuestion>,
     text: &str,
     inputs: &RunInputs,
-    rows: &RowIndex,
 ) -> Result<Option<KnownLabel>, String> {
-    let key = rows.find(line.key).unwrap_or(line.key);
     let read = |question: &Arc<FieldQuestion>| {
-        let record = Record { field: Some(question.clone()), ..make_record(key) };
-        let restored = question.choices().into_iter().filter(|name| !text.is_empty() && may_become(name, text));
-        let restored = Vec::from_iter(restored);
-        inputs.known_label(&record, if let [name] = &restored[..] { name } else { text }, Origin::Given)
+        let record = Record { field: Some(question.clone()), ..record.clone() };
+        inputs.known_label(&record, restore_listed(text, question.choices().iter()), Origin::Given)
     };
     let questions = inputs.train().schema().map_or(&[][..], |schema| &schema.questions);
     let present = questions.iter().find(|present| present.name() == question.name());
-    let label = read(question).or_else(|why| present.and_then(|present| read(present).ok()).ok_or(why))?;
-    Ok(label.map(|label| place_label(label, line, key)))
-}
-
-/// The label that the line was written with.
-fn restore_label(line: &TracedLine, question: Option<&Arc<FieldQuestion>>, rows: &RowIndex) -> KnownLabel {
-    let key = rows.find(line.key).unwrap_or(line.key);
-    let record = Record { field: question.cloned(), ..make_record(key) };
-    let written = line.written;
-    let label = KnownLabel::new(&record, written.label.clone(), Origin::Picked);
-    place_label(KnownLabel { item_ids: written.item_ids.clone(), ..label }, line, key)
+    read(question).or_else(|why| present.and_then(|present| read(present).ok()).ok_or(why))
 }
 
 fn make_record(key: &RowKey) -> Record {
@@ -414,20 +438,8 @@ fn make_record(key: &RowKey) -> Record {
     }
 }
 
-fn place_label(label: KnownLabel, line: &TracedLine, key: &RowKey) -> KnownLabel {
-    KnownLabel {
-        item: key.item.clone(),
-        image_hash: key.image_hash.clone(),
-        origin: Origin::Picked,
-        place: Place::Sheet,
-        shown: line.written.label.clone(),
-        ..label
-    }
-}
-
 /// A spreadsheet also rewrites what a person types, such as the listed `8-12` to `12-Aug`.
-fn restore_listed<'a>(text: &'a str, inputs: &'a RunInputs) -> &'a str {
-    let names = inputs.config.data.choices.iter().filter_map(|names| names.first());
+fn restore_listed<'a>(text: &'a str, names: impl Iterator<Item = &'a String>) -> &'a str {
     match Vec::from_iter(names.filter(|name| !text.is_empty() && may_become(name, text)))[..] {
         [name] => name,
         _ => text,

@@ -1,7 +1,9 @@
 //! Tells which cells of a field's column a person has changed. A cell that still means what Quorum wrote is none of
 //! them, whichever program saved it.
 
-use super::rewritten::{Rounding, find_rounding, is_best_fit, is_cast_to_single, is_timestamp, may_become, narrow};
+use super::rewritten::{
+    Rounding, find_rounding, is_best_fit, is_cast_to_single, is_rounded_by_program, is_timestamp, may_become, narrow,
+};
 use crate::labels_table::Table;
 use crate::labels_table::by_field::BLANK_LABEL;
 use crate::labels_table::cells::Cells;
@@ -29,10 +31,9 @@ impl<'a> ComparedCell<'a> {
         Self { written: written.label.as_deref(), text, blank_label: table.get(line, BLANK_LABEL) }
     }
 
-    /// Whether it has lost digits in a way that nobody types, as in `4.00638E+12`.
-    pub fn is_rounded_by_program(&self) -> bool {
-        let rounding = find_rounding(self.written.unwrap_or_default(), &self.text);
-        matches!(rounding, Some(Rounding::Float | Rounding::Exponent))
+    /// Whether a person may have typed this cell although it looks rewritten.
+    pub fn may_be_typed(&self) -> bool {
+        !is_rounded_by_program(self.written.unwrap_or_default(), &self.text)
     }
 }
 
@@ -43,12 +44,8 @@ pub(super) enum CellChange {
     Rewritten,
     /// A person wrote this, which is a label if the column shows how to read it.
     Typed(String),
-    /// A person wrote a value that the file's own notation and the stated locale read differently.
+    /// A person wrote something whose value is unclear, for this reason.
     Unclear(String),
-    /// A person changed a date whose century may have been lost when the file was saved.
-    WithoutCentury(String),
-    /// A person wrote a percentage into a column of fractions.
-    WithoutScale(String),
 }
 
 impl CellChange {
@@ -62,13 +59,7 @@ impl CellChange {
     /// Refuses a change whose value is unclear.
     pub fn check(&self, question: &FieldQuestion) -> Result<(), String> {
         match self {
-            Self::Unclear(text) => Err(refuse_as_ambiguous(question, text).to_string()),
-            Self::WithoutCentury(text) => {
-                Err(format!("the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"))
-            }
-            Self::WithoutScale(text) => {
-                Err(format!("`{text}` stands among fractions; write `new: ` and the number without a percent sign"))
-            }
+            Self::Unclear(why) => Err(why.clone()),
             Self::Typed(text) if question.field.is_free_text() => refuse_formula(text),
             _ => Ok(()),
         }
@@ -296,7 +287,7 @@ impl<'a> ComparedColumn<'a> {
         } else if let Some(reading) = self.read_saved_cell(cell, as_restated) {
             reading
         } else {
-            return CellChange::Unclear(cell.text.to_owned());
+            return self.refuse_as_ambiguous(cell.text);
         };
         let typed = match reading {
             _ if cell.is_old_value(&reading) && !field.is_free_text() => {
@@ -312,15 +303,24 @@ impl<'a> ComparedColumn<'a> {
             }
             reading => CellChange::Typed(self.to_label(reading, cell)),
         };
+        let text = cell.text;
         match typed {
-            CellChange::Typed(text) if cell.compared.written == Some(&text) => CellChange::None,
+            CellChange::Typed(label) if cell.compared.written == Some(&label) => CellChange::None,
             _ if !is_by_person && self.may_be_rewritten(&cell.old_text, cell.text) => CellChange::Rewritten,
-            CellChange::Typed(text) if field.list_meanings(&text).iter().any(|new| cell.may_change_century(new)) => {
-                CellChange::WithoutCentury(cell.text.to_owned())
+            CellChange::Typed(label) if field.list_meanings(&label).iter().any(|new| cell.may_change_century(new)) => {
+                CellChange::Unclear(format!(
+                    "the century of `{text}` is unclear; write `new: ` and the date as YYYY-MM-DD"
+                ))
             }
-            _ if self.is_percentage_among_fractions(cell) => CellChange::WithoutScale(cell.text.to_owned()),
+            _ if self.is_percentage_among_fractions(cell) => CellChange::Unclear(format!(
+                "`{text}` stands among fractions; write `new: ` and the number without a percent sign"
+            )),
             typed => typed,
         }
+    }
+
+    fn refuse_as_ambiguous(&self, text: &str) -> CellChange {
+        CellChange::Unclear(refuse_as_ambiguous(self.question, text).to_string())
     }
 
     /// Whether a percentage stands where the column has only fractions, so that `19%` may mean 0.19.
@@ -381,7 +381,7 @@ impl<'a> ComparedColumn<'a> {
             return CellChange::Typed(text.to_owned());
         };
         match self.question.interpret(text, ColumnFormat::default()) {
-            Reading::Value(stated) if stated != own && !self.has_types => CellChange::Unclear(text.to_owned()),
+            Reading::Value(stated) if stated != own && !self.has_types => self.refuse_as_ambiguous(text),
             _ => CellChange::Typed(own),
         }
     }
@@ -389,7 +389,7 @@ impl<'a> ComparedColumn<'a> {
     /// Whether a program may have turned what was written into another value, as one with decimal commas turns
     /// `1.859` into 1859, and pandas `NA` into a blank.
     fn may_be_rewritten(&self, written: &str, text: &str) -> bool {
-        if matches!(find_rounding(written, text), Some(Rounding::Float | Rounding::Exponent)) {
+        if is_rounded_by_program(written, text) {
             return true;
         }
         let field = &self.question.field;

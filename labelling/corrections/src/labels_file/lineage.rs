@@ -15,19 +15,10 @@ pub(super) struct Descent {
     pub revision: usize,
     /// An index in [`Revisions::rows`].
     pub row: usize,
-    pub basis: Basis,
+    /// Whether the line names that revision. Otherwise it is held against the newest one that has its row.
+    pub is_named: bool,
     /// Whether any revision has another label for the row.
     pub has_varied: bool,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Basis {
-    /// The line names its revision.
-    Named,
-    /// It names none, and is held against the newest that has its row.
-    Unnamed,
-    /// It names one from before its row was added, as the older copy of a list's file does.
-    BeforeRow,
 }
 
 /// The descent of each line that is about a row of the run.
@@ -61,24 +52,20 @@ fn trace_line(table: &Table, line: usize, rows: &[usize], revisions: &Revisions)
 
     let number = table.line_number(line);
     let name = table.find_revision(line);
-    let is_named = |revision: usize| name.as_ref() == Some(&revisions.all[revision].name);
-    let (&(revision, row), basis) = match (&name, written.iter().rfind(|(revision, _)| is_named(*revision))) {
-        (_, Some(named)) => (named, Basis::Named),
-        (Some(_), None) if (0..revisions.all.len()).any(is_named) => (current, Basis::BeforeRow),
-        (Some(name), None) => {
-            let name = printable(name, 40);
-            return Err(format!(
-                "line {number} was written by another run: this one has no {REVISION_COLUMN} `{name}`"
-            ));
-        }
-        (None, None) if table.get(line, "source").is_some_and(|source| is_foreign(&source, revisions)) => {
-            return Err(format!("line {number} was written by another run"));
-        }
-        (None, None) => (current, Basis::Unnamed),
-    };
+    let has_name = |revision: usize| name.as_ref() == Some(&revisions.all[revision].name);
+    // The older copy of a list's file may name a revision from before this row was added.
+    if let Some(name) = name.as_ref().filter(|_| !(0..revisions.all.len()).any(has_name)) {
+        let name = printable(name, 40);
+        return Err(format!("line {number} was written by another run: this one has no {REVISION_COLUMN} `{name}`"));
+    }
+    if name.is_none() && table.get(line, "source").is_some_and(|source| is_foreign(&source, revisions)) {
+        return Err(format!("line {number} was written by another run"));
+    }
+    let named = written.iter().rfind(|(revision, _)| has_name(*revision));
+    let &(revision, row) = named.unwrap_or(current);
     let read_label = |&(revision, row): &(usize, usize)| &revisions.all[revision].cells[&row].label;
     let has_varied = written.iter().any(|other| read_label(other) != read_label(&(revision, row)));
-    Ok(Some(Descent { revision, row, basis, has_varied }))
+    Ok(Some(Descent { revision, row, is_named: named.is_some(), has_varied }))
 }
 
 fn is_foreign(source: &str, revisions: &Revisions) -> bool {

@@ -2,7 +2,6 @@
 
 use super::edits::LineChange;
 use super::field_edits::{CellChange, ComparedCell, REWRITTEN, find_changes, may_be_unchanged};
-use super::lineage::Basis;
 use super::revisions::CellText;
 use super::{LabelsFile, TracedLine};
 use crate::labels_table::lists::SavedItem;
@@ -103,7 +102,7 @@ impl LabelsFile {
             let says_empty = ["0", question.absent_label()].contains(&cell.text.as_str());
             if typed.is_none() && cell.written.is_none() && says_empty {
                 typed = Some(CellText { text: question.absent_label().to_owned(), ..CellText::default() });
-            } else if line.descent.basis != Basis::Named && list.saved.is_empty() && !says_empty {
+            } else if !line.descent.is_named && list.saved.is_empty() && !says_empty {
                 missing.extend(typed.take().map(|_| line.key.name()));
             }
             if let Some(doubt) = self.find_doubt(line, list, typed.is_some()) {
@@ -176,7 +175,7 @@ fn read_items(schema: &ItemSchema, lists: &[&ComparedList], has_types: bool, may
                 item.fault.get_or_insert(format!("{}: {why}", place()));
                 String::new()
             });
-            let may_be_typed = is_rewritten && !cells[at].is_rounded_by_program();
+            let may_be_typed = is_rewritten && cells[at].may_be_typed();
             let as_saved = may_be_typed.then(|| read_item_cell(column, &cells[at].text).ok()).flatten();
             item.as_saved.push(as_saved.unwrap_or_else(|| label.clone()));
             item.cells.push(label);

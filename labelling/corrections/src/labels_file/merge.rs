@@ -1,6 +1,5 @@
 //! Finds what the sheet showed before a cell was changed, and merges the change with the label that stands.
 
-use super::lineage::Basis;
 use super::{LabelsFile, TracedLine};
 use quorum_votes::known::{Edit, KnownLabel, Place, Version};
 use quorum_votes::lists::Side;
@@ -27,7 +26,7 @@ impl LabelsFile {
     pub(super) fn merge_edit(&self, edit: LineEdit, standing: Option<&KnownLabel>) -> Option<KnownLabel> {
         let base = edit.find_base();
         let LineEdit { line, label, last_read, is_taken_back } = edit;
-        if line.descent.basis != Basis::Named && line.descent.has_varied {
+        if !line.descent.is_named && line.descent.has_varied {
             // The cell may be from any revision.
             return add_doubt(standing, label);
         }

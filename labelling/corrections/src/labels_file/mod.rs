@@ -17,14 +17,14 @@ pub use super::labels_table::cells::{Cells, note_conflicts};
 pub use super::labels_table::own_parts::{DISPUTED, WrittenFile, carry_own_parts};
 pub use super::labels_table::workbook::MAX_WORKBOOK_BYTES;
 pub use super::paths::{find_run, run_beside};
-pub use edits::Edits;
+pub use edits::{Edits, RestoredCell};
 pub use revisions::{REVISIONS, Revisions, make_row_id, name_revision};
 pub use rewritten::may_become;
 
 use super::labels_table::Table;
 use super::paths::file_beside;
 use super::stored_run::{RowKey, StoredRun};
-use lineage::{Basis, Descent};
+use lineage::Descent;
 use quorum_core::shell;
 use quorum_data::schema::Schema;
 use quorum_store::ledger::SAMPLE_ONLY;
@@ -95,7 +95,7 @@ impl LabelsFile {
 
     /// Whether a line lacks its revision, as all do that release 0.5 or an earlier one wrote.
     pub fn lacks_marks(&self) -> bool {
-        self.lines().any(|line| line.descent.basis == Basis::Unnamed)
+        self.lines().any(|line| !line.descent.is_named)
     }
 
     /// Whether it shows any decision of a person, which may have been undone since.

@@ -102,27 +102,30 @@ impl Revisions {
         Ok(revisions)
     }
 
+    /// The cells that the file had at its last update, each with the key of its row.
+    fn list_published(&self) -> impl Iterator<Item = (&RowKey, &Cells)> {
+        let cells = self.all.get(self.published).into_iter().flat_map(|revision| &revision.cells);
+        cells.map(|(&row, cells)| (&self.rows[row], cells))
+    }
+
     /// Whether the file has a line for each of these rows and for no other, as of its last update.
     pub fn has_rows(&self, rows: &RowIndex) -> bool {
-        let written = self.all.get(self.published).into_iter().flat_map(|revision| revision.cells.keys());
-        let found = BTreeSet::from_iter(written.map(|&row| rows.find(&self.rows[row]).map(|key| key.row)));
+        let found = BTreeSet::from_iter(self.list_published().map(|(key, _)| rows.find(key).map(|key| key.row)));
         found.into_iter().eq(rows.keys().map(|key| Some(key.row)))
     }
 
     /// Whether one of the `rows` that the run `had` has no line in the file, as of its last update.
     pub fn lacks_rows(&self, rows: &RowIndex, had: &RowIndex) -> bool {
-        let written = self.all.get(self.published).into_iter().flat_map(|revision| revision.cells.keys());
-        let found = BTreeSet::from_iter(written.filter_map(|&row| Some(&rows.find(&self.rows[row])?.item)));
+        let found = BTreeSet::from_iter(self.list_published().filter_map(|(key, _)| Some(&rows.find(key)?.item)));
         had.keys().filter_map(|key| rows.find(key)).any(|key| !found.contains(&key.item))
     }
 
     /// The labels of the present `rows` as they were last written, as far as models gave them.
     pub fn list_model_labels(&self, rows: &RowIndex) -> Vec<(u64, FinalLabel)> {
         let mut labels = Vec::new();
-        for (&index, cell) in self.all.get(self.published).into_iter().flat_map(|revision| &revision.cells) {
+        for (key, cell) in self.list_published() {
             let Cells { label, confidence, by_person, fits_nothing, .. } = cell.clone();
-            if let Some(key) = rows.find(&self.rows[index]).filter(|_| !by_person && (label.is_some() || fits_nothing))
-            {
+            if let Some(key) = rows.find(key).filter(|_| !by_person && (label.is_some() || fits_nothing)) {
                 let confidence = confidence.unwrap_or(1.0) as f32;
                 labels.push((key.row, FinalLabel { answer: label, confidence, by_person, conflict: None }));
             }

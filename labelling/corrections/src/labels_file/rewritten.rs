@@ -1,5 +1,6 @@
 //! What spreadsheets and data frames make of a cell that nobody touches. Pure.
 
+use chrono::{DateTime, FixedOffset, NaiveDate};
 use encoding_rs::{MACINTOSH, WINDOWS_1252};
 use quorum_data::schema::{read_month, strip_mark};
 use unicode_normalization::UnicodeNormalization;
@@ -49,6 +50,11 @@ pub(super) enum Rounding {
     Width,
 }
 
+/// Whether `cell` has lost digits in a way that nobody types, as in `4.00638E+12`.
+pub(super) fn is_rounded_by_program(written: &str, cell: &str) -> bool {
+    matches!(find_rounding(written, cell), Some(Rounding::Float | Rounding::Exponent))
+}
+
 /// How a program may have shortened the number `written` to `cell`.
 pub(super) fn find_rounding(written: &str, cell: &str) -> Option<Rounding> {
     let cell = cell.replace(',', ".");
@@ -57,6 +63,11 @@ pub(super) fn find_rounding(written: &str, cell: &str) -> Option<Rounding> {
     if old.is_infinite() {
         // An id such as `12e345678` has overflowed.
         return (new.abs() > 1e308).then_some(Rounding::Exponent);
+    }
+    let as_float = format!("{old:.0}");
+    if cell.trim_end_matches(".0") == as_float && written.parse::<i64>().is_ok() && written != as_float && old > 9e15 {
+        // A data frame has made a float of a whole number.
+        return Some(Rounding::Float);
     }
     let digits = count_digits(written);
     let kept = count_digits(&cell);
@@ -207,25 +218,18 @@ fn is_same_date(written: &str, cell: &str) -> bool {
 }
 
 /// Whether `cell` is the ISO date or time `written` in milliseconds since 1970, as pandas saves it in JSON, or in
-/// UTC, as Parquet stores it.
+/// UTC, as Parquet and DuckDB store it. A person may add a zone to a time that has none.
 pub(super) fn is_timestamp(written: &str, cell: &str) -> bool {
-    let in_utc = cell.strip_suffix(" +00:00").filter(|time| time.contains('.')).and_then(count_milliseconds);
+    let has_zone = written.parse::<DateTime<FixedOffset>>().is_ok();
+    let in_utc = [" +00:00", "+00:00", "+00", "Z"].iter().find_map(|zone| cell.strip_suffix(zone));
+    let in_utc = in_utc.filter(|time| has_zone || time.contains('.')).and_then(count_milliseconds);
     in_utc.or(cell.parse().ok()).is_some_and(|time| count_milliseconds(written) == Some(time))
 }
 
 fn count_milliseconds(iso: &str) -> Option<i64> {
-    let (date, time) = iso.trim_end_matches('Z').split_once(['T', ' ']).unwrap_or((iso, "0"));
-    let (clock, zone) = time.split_once(['+', '-']).unwrap_or((time, "0"));
-    let count_seconds = |clock: &str| -> Option<f64> {
-        clock.split(':').zip([3600.0, 60.0, 1.0]).map(|(part, unit)| Some(part.parse::<f64>().ok()? * unit)).sum()
-    };
-    let sign = if time.contains('-') { -1.0 } else { 1.0 };
-    let seconds = count_seconds(clock)? - sign * count_seconds(zone)?;
-    let microseconds = (seconds * 1e6).round() as i64;
-    Some(
-        i64::from(date.parse::<chrono::NaiveDate>().ok()?.to_epoch_days()) * MILLISECONDS_A_DAY
-            + microseconds.div_euclid(1000),
-    )
+    let zoned = iso.parse::<DateTime<FixedOffset>>().map(|time| time.naive_utc());
+    let time = zoned.or_else(|_| iso.replace(' ', "T").parse()).or_else(|_| iso.parse::<NaiveDate>().map(Into::into));
+    Some(time.ok()?.and_utc().timestamp_millis())
 }
 
 /// Whether `cell` has a similar letter for each that Windows-1252 lacks, as Windows saves `Łódź` as `Lódz`.
@@ -273,6 +277,8 @@ mod tests {
             assert!(!is_timestamp(written, &(time + MILLISECONDS_A_DAY).to_string()), "{written}");
         }
         assert!(is_timestamp("2023-03-02T05:30:00+05:30", "2023-03-02 00:00:00.000 +00:00"));
+        assert!(is_timestamp("2023-03-02T23:30:00+02:00", "2023-03-02 21:30:00+00"));
+        assert!(!is_timestamp("2023-03-02T23:30:00", "2023-03-02T23:30:00Z"));
         assert!(may_become("March 2, 2023", "1677715200000"));
     }
 
@@ -284,7 +290,7 @@ mod tests {
             1234567890123456789>1234567890123460000|48.858370123456>48.85837012|=1+1>#VALUE!|\
             123456789.91>123456789.9|4111111111111119>4111111111111110|0.00001234567891>1.23457E-05|\
             1234567890123456789>1.2345678901234568e+18|0.30000000000000004>0,3|\
-            1234567890.12>1234567890|123456789.96>123456790|48.858370001234>48.85837|\
+            9007199254740993>9007199254740992.0|1234567890.12>1234567890|123456789.96>123456790|48.858370001234>48.85837|\
             a\r\nb>a_x000D_\nb|\
             MARCH1>1-Mar|2020-03-04>3/4/2020|09:30>9:30|9:30>09:30:00 AM|true>TRUE|None>|+ve>#NAME?|Äpfel>Ã„pfel|梨子>??";
         let corrected = "7>007|7>8|75>0.075|9 AM>10 AM|1234567.891>1234567.89|4006381333931>4006381333930|\

@@ -2,13 +2,11 @@
 //! into the lines that its cells would have without a schema, and joins them again.
 
 use super::cells::{A_PERSON, Cells};
+use super::own_parts::carry_notes;
 use super::{Column, Line, MARKS, row_number, text};
-use quorum_data::schema::{
-    ABSENT, ColumnFormat, ColumnType, FieldQuestion, InputRow, ItemSchema, Reading, Schema, SchemaField,
-};
-use quorum_votes::lists::match_items;
+use quorum_data::schema::{ABSENT, ColumnFormat, ColumnType, FieldQuestion, InputRow, Reading, Schema, SchemaField};
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
@@ -101,6 +99,8 @@ pub(super) struct ByField {
     /// The file's lines, and the cells that were read from them.
     lines: Vec<Line>,
     pub cells: Vec<Line>,
+    /// For a cell that is a list in JSON: the saved item that each new one continues.
+    item_origins: BTreeMap<usize, Vec<Option<usize>>>,
 }
 
 impl ByField {
@@ -122,7 +122,7 @@ impl ByField {
                 cells.extend(questions.iter().zip(texts).map(|(one, text)| split_cell(&schema, line, one, text)));
             }
         }
-        Ok(Self { schema, lines, cells })
+        Ok(Self { schema, lines, cells, item_origins: BTreeMap::new() })
     }
 
     /// The index of the file's line that has this cell.
@@ -138,40 +138,32 @@ impl ByField {
         &self.schema.questions[cell % self.schema.questions.len()]
     }
 
+    pub fn set_item_origins(&mut self, cell: usize, origins: Vec<Option<usize>>) {
+        self.item_origins.extend((!origins.is_empty()).then_some((cell, origins)));
+    }
+
     /// The file's lines with what has changed in `cells` since they were read.
     pub fn with_changes(&self, cells: &[Line]) -> Vec<Line> {
         let each = self.schema.questions.len();
         // A column that a person has removed stays so, but some tools leave only the null fields out of JSON.
         let columns: HashSet<&String> = self.lines.iter().flat_map(Line::keys).collect();
         let mut lines = self.lines.clone();
-        for (line, (now, then)) in lines.iter_mut().zip(cells.chunks(each).zip(self.cells.chunks(each))) {
-            if now != then {
-                let mut joined = join(&self.schema, now);
-                for field in &self.schema.fields {
-                    if let Some((items, old)) = field.items().zip(line.get(&field.name)) {
-                        carry_notes(items, old, &mut joined[&field.name]);
+        for (index, line) in lines.iter_mut().enumerate() {
+            let own = index * each..(index + 1) * each;
+            if cells[own.clone()] != self.cells[own.clone()] {
+                let mut joined = join(&self.schema, &cells[own.clone()]);
+                for (&cell, origins) in self.item_origins.range(own) {
+                    let name = &self.question_of(cell).field.name;
+                    for (item, origin) in joined[name].as_array_mut().into_iter().flatten().zip(origins) {
+                        carry_notes(origin.and_then(|at| line.get(name)?.get(at)).unwrap_or(&Value::Null), item);
                     }
                 }
-                line.extend(
-                    joined
-                        .into_iter()
-                        .filter(|(column, _)| columns.contains(column) || MARKS.contains(&column.as_str())),
-                );
+                joined.retain(|column, _| columns.contains(column) || MARKS.contains(&column.as_str()));
+                line.extend(joined);
             }
             self.schema.unflatten(line);
         }
         lines
-    }
-}
-
-/// Copies the keys that a person has added to a list's items to the new items that are most like them.
-fn carry_notes(schema: &ItemSchema, old: &Value, new: &mut Value) {
-    let [old_items, new_items] = [old, &*new].map(|list| schema.read_label(&list.to_string()));
-    for pair in match_items(schema, &old_items, &new_items) {
-        let Some((old, new)) = old[pair.first].as_object().zip(new[pair.second].as_object_mut()) else { continue };
-        for (key, value) in old {
-            new.entry(key).or_insert_with(|| value.clone());
-        }
     }
 }
 

@@ -65,8 +65,7 @@ impl Cells {
             confidence: label.map(|_| 1.0),
             by_person: true,
             fits_nothing: label.is_none(),
-            conflict: None,
-            item_ids: Vec::new(),
+            ..Self::default()
         }
     }
 

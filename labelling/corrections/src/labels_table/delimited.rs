@@ -2,6 +2,7 @@
 
 use super::{Column, Line, text};
 use quorum_data::dataset::{CsvExpectation, SavedCsv};
+use quorum_data::schema::ColumnType;
 use quorum_store::record::escape::guard_cell;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -27,9 +28,20 @@ pub(super) struct Delimited {
     added: Vec<usize>,
 }
 
+/// A table with its lines in their new order, and the cells that are to change.
+pub(super) struct TableUpdate {
+    pub file: Delimited,
+    /// The index that each line had, and the number of all indices. Those from `old_length` on are new.
+    pub order: Vec<usize>,
+    pub length: usize,
+    pub old_length: usize,
+    pub changes: Changes,
+    pub text_columns: Vec<usize>,
+}
+
 impl Delimited {
     /// The header is the first row that has the column `labels`.
-    pub fn read(bytes: &[u8], known: Vec<Column>, labels: &str, lines: &mut Vec<Line>) -> io::Result<Self> {
+    pub fn read(bytes: &[u8], known: Vec<Column>, labels: &str) -> io::Result<Self> {
         let is_header = |cells: &[String]| column(cells, labels).is_some();
         let expected = CsvExpectation { is_header: &is_header, header_rows: TITLE_ROWS, guesses_code_page: true };
         let no_header = || io::Error::other(format!("it has no column `{labels}`"));
@@ -44,14 +56,19 @@ impl Delimited {
             header,
             added: Vec::new(),
         };
-        let columns = file.columns();
-        for (at, row) in file.rows.iter().enumerate().skip(header + 1) {
-            if row.iter().skip(file.rows[header].len()).any(|cell| !cell.is_empty()) {
-                return Err(io::Error::other(format!("line {} has more cells than the header names", at + 1)));
-            }
-            lines.push(columns.iter().map(|&(known, at)| (known.name.clone(), cell(row, at).into())).collect());
+        let is_too_long = |row: &Vec<String>| row.iter().skip(file.headings().len()).any(|cell| !cell.is_empty());
+        match (header + 1..file.rows.len()).find(|&at| is_too_long(&file.rows[at])) {
+            Some(at) => Err(io::Error::other(format!("line {} has more cells than the header names", at + 1))),
+            None => Ok(file),
         }
-        Ok(file)
+    }
+
+    /// The cells of the known columns.
+    pub fn list_lines(&self) -> Vec<Line> {
+        let columns = self.columns();
+        let read =
+            |row: &Vec<String>| columns.iter().map(|&(known, at)| (known.name.clone(), cell(row, at).into())).collect();
+        self.rows[self.header + 1..].iter().map(read).collect()
     }
 
     /// Whether a table has the column `labels` and one of the `keys`.
@@ -65,10 +82,6 @@ impl Delimited {
     /// The known columns that the file has, each with its position.
     pub fn columns(&self) -> Vec<(&Column, usize)> {
         self.known.iter().filter_map(|known| Some((known, column(&self.rows[self.header], &known.name)?))).collect()
-    }
-
-    pub fn count_lines(&self) -> usize {
-        self.rows.len() - self.header - 1
     }
 
     pub fn headings(&self) -> &[String] {
@@ -100,16 +113,26 @@ impl Delimited {
         cells.any(|(at, cell)| !cell.is_empty() && columns.iter().all(|(_, known)| *known != at))
     }
 
-    /// The same file with the lines of these indices. One that it lacks is blank.
-    pub fn rearrange(&self, order: &[usize]) -> Self {
+    /// The update that gives it those of the `lines` that are in `order`. Further ones than its own are new.
+    pub fn update(&self, lines: &[Line], order: Vec<usize>) -> TableUpdate {
+        let mut update = self.rearrange(order, lines.len());
+        update.changes = update.file.find_changes(update.order.iter().map(|&line| &lines[line]));
+        let text_columns = self.columns().into_iter().filter(|(column, _)| column.column_type == ColumnType::Text);
+        update.text_columns = text_columns.map(|(_, at)| at).collect();
+        update
+    }
+
+    /// An update that changes no cell. New lines are blank.
+    pub fn rearrange(&self, order: Vec<usize>, length: usize) -> TableUpdate {
         let (top, lines) = self.rows.split_at(self.header + 1);
         let blank = vec![String::new(); top[self.header].len()];
         let rows = top.iter().chain(order.iter().map(|&line| lines.get(line).unwrap_or(&blank)));
-        Self { rows: rows.cloned().collect(), known: self.known.clone(), added: self.added.clone(), ..*self }
+        let file =
+            Self { rows: rows.cloned().collect(), known: self.known.clone(), added: self.added.clone(), ..*self };
+        TableUpdate { file, order, length, old_length: lines.len(), changes: Changes::new(), text_columns: Vec::new() }
     }
 
-    /// The cells in which `lines` differ from the file.
-    pub fn find_changes(&self, lines: &[Line]) -> Changes {
+    fn find_changes<'a>(&self, lines: impl Iterator<Item = &'a Line>) -> Changes {
         let columns = self.columns();
         let mut changes = Changes::new();
         for &at in &self.added {
@@ -125,24 +148,23 @@ impl Delimited {
         }
         changes
     }
+}
 
-    pub fn encode(&self, lines: &[Line]) -> io::Result<Vec<u8>> {
-        self.encode_changes(self.find_changes(lines))
-    }
-
-    pub fn encode_changes(&self, mut changes: Changes) -> io::Result<Vec<u8>> {
-        let start = if self.is_marked { BOM.to_vec() } else { Vec::new() };
+impl TableUpdate {
+    pub fn to_csv(&self) -> io::Result<Vec<u8>> {
+        let file = &self.file;
+        let start = if file.is_marked { BOM.to_vec() } else { Vec::new() };
         let mut builder = csv::WriterBuilder::new();
         let mut writer =
-            builder.flexible(true).delimiter(self.delimiter).terminator(self.terminator).from_writer(start);
-        for (index, row) in self.rows.iter().enumerate() {
+            builder.flexible(true).delimiter(file.delimiter).terminator(file.terminator).from_writer(start);
+        for (index, row) in file.rows.iter().enumerate() {
             let mut row = row.clone();
-            if index > self.header && !self.added.is_empty() {
-                row.resize(self.headings().len(), String::new());
+            if index > file.header && !file.added.is_empty() {
+                row.resize(file.headings().len(), String::new());
             }
-            for (at, new) in changes.remove(&index).unwrap_or_default() {
+            for (&at, new) in self.changes.get(&index).into_iter().flatten() {
                 row.resize(row.len().max(at + 1), String::new());
-                row[at] = guard_cell(text(&new).unwrap_or_default());
+                row[at] = guard_cell(text(new).unwrap_or_default());
             }
             writer.write_record(row)?;
         }

@@ -1,6 +1,6 @@
 //! The sheet or the CSV file of one list, as a person saved it. An item keeps its line, and so any notes beside it.
 
-use super::delimited::Delimited;
+use super::delimited::{Delimited, TableUpdate};
 use super::{Column, Line, text};
 use quorum_data::schema::{
     ABSENT, ColumnType, DocumentKey, ID_COLUMN, Item, ItemProvenance, ItemSchema, ListTable, REVISION_COLUMN,
@@ -51,15 +51,6 @@ pub(super) struct SavedList {
     revisions: BTreeSet<String>,
 }
 
-/// A table whose lines have been moved, and what they are to hold.
-pub(super) struct ArrangedList {
-    pub file: Delimited,
-    pub lines: Vec<Line>,
-    /// The index that each line had, and the number of all indices.
-    pub order: Vec<usize>,
-    pub length: usize,
-}
-
 fn find_cell<'a>(line: &'a Line, column: &str) -> &'a Value {
     line.get(column).unwrap_or(&Value::Null)
 }
@@ -72,9 +63,9 @@ impl SavedList {
     pub fn read(table: ListTable, csv: &[u8], documents: &[Line]) -> io::Result<Self> {
         let known = table.list_columns(true).into_iter().chain([(EARLIER_MARK, ColumnType::Text)]);
         let known = known.map(|(name, column_type)| Column { name: name.to_owned(), column_type }).collect();
-        let mut lines = Vec::new();
         let explain = |why: String| io::Error::other(format!("in its list `{}`, {why}", table.name));
-        let file = Delimited::read(csv, known, "item", &mut lines).map_err(|error| explain(error.to_string()))?;
+        let file = Delimited::read(csv, known, "item").map_err(|error| explain(error.to_string()))?;
+        let lines = file.list_lines();
         // Without this check, the items would count as removed, or their cells as cleared.
         let is_missing = |name: &&str| file.columns().iter().all(|(column, _)| column.name != *name);
         if let Some(name) = table.headings.iter().map(String::as_str).chain(["image"]).find(is_missing) {
@@ -107,10 +98,6 @@ impl SavedList {
         let used: HashSet<&usize> = self.groups.iter().flatten().collect();
         let is_filled = |at: usize| self.read_item(at).texts.iter().any(|text| !text.is_empty());
         (0..self.lines.len()).filter(|at| !used.contains(at) && is_filled(*at)).collect()
-    }
-
-    pub fn has_grown(&self) -> bool {
-        self.lines.len() > self.file.count_lines()
     }
 
     pub fn warn_of_strays(&self) -> Option<String> {
@@ -153,19 +140,18 @@ impl SavedList {
         if named.len() > 1 { None } else { named.pop_first().or(documents) }
     }
 
-    /// Each item takes the line that has its id among `saved_ids`, or else the free one at its place if that has no
+    /// Each item takes the line of the saved one that is its origin, or else the free one at its place if that has no
     /// notes.
     pub fn set_items(
         &mut self,
         document: usize,
         key: &DocumentKey,
         items: &[Item],
-        saved_ids: &[String],
+        origins: &[Option<usize>],
         provenance: ItemProvenance,
     ) {
         let old = self.groups[document].clone();
-        let find_line = |id: &String| old.get(saved_ids.iter().position(|saved| saved == id)?).copied();
-        let mut places = Vec::from_iter(provenance.ids.iter().map(find_line));
+        let mut places = Vec::from_iter(origins.iter().map(|&origin| old.get(origin?).copied()));
         for (at, &line) in old.iter().enumerate().take(items.len()) {
             if places[at].is_none() && !places.contains(&Some(line)) && !self.file.has_other_cells(line) {
                 places[at] = Some(line);
@@ -204,12 +190,9 @@ impl SavedList {
     }
 
     /// Unless lines `may_move`, new ones come last and cleared ones stay.
-    pub fn arrange(&self, may_move: bool) -> ArrangedList {
+    pub fn arrange(&self, may_move: bool) -> TableUpdate {
         let is_kept = |line: &usize| !self.cleared.contains(line) || self.file.has_other_cells(*line);
-        let length = self.lines.len();
-        let order: Vec<usize> =
-            if may_move { self.order.iter().copied().filter(is_kept).collect() } else { (0..length).collect() };
-        let lines = order.iter().map(|&line| self.lines[line].clone()).collect();
-        ArrangedList { file: self.file.rearrange(&order), lines, order, length }
+        let moved = self.order.iter().copied().filter(is_kept);
+        self.file.update(&self.lines, if may_move { moved.collect() } else { (0..self.lines.len()).collect() })
     }
 }

@@ -56,7 +56,7 @@ fn list_known_columns(schema: Option<&Schema>) -> Vec<Column> {
 type Line = Map<String, Value>;
 
 enum Format {
-    Jsonl,
+    Jsonl(Vec<u8>),
     Csv(Delimited),
     Parquet(ParquetFile),
     Xlsx(Workbook),
@@ -79,12 +79,11 @@ impl Table {
         let mut columns = list_known_columns(schema.as_ref());
         let labels = schema.as_ref().map_or("label", |schema| &schema.fields[0].name);
         let (file, bytes) = OpenedFile::read(path)?;
-        let mut lines = Vec::new();
         let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
-            Some("csv") => Format::Csv(Delimited::read(&bytes, columns, labels, &mut lines)?),
+            Some("csv") => Format::Csv(Delimited::read(&bytes, columns, labels)?),
             Some("parquet") => {
                 let nested = schema.as_ref().map(Schema::list_nested_columns).unwrap_or_default();
-                Format::Parquet(ParquetFile::read(bytes, &columns, &nested, &mut lines)?)
+                Format::Parquet(ParquetFile::read(bytes, &columns, &nested)?)
             }
             Some("xlsx") => {
                 for list in schema.iter().flat_map(Schema::list_tables) {
@@ -93,13 +92,14 @@ impl Table {
                     counts.for_each(|column| column.column_type = ColumnType::Whole);
                 }
                 let request = schema.as_ref().map(SheetRequest::for_documents).unwrap_or_default();
-                Format::Xlsx(Workbook::read(path, bytes, request, columns, labels, &mut lines)?)
+                Format::Xlsx(Workbook::read(path, bytes, request, columns, labels)?)
             }
-            _ => {
-                let text = bytes.strip_prefix(delimited::BOM).unwrap_or(&bytes);
-                lines = serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<_, _>>()?;
-                Format::Jsonl
-            }
+            _ => Format::Jsonl(bytes),
+        };
+        let lines = match &format {
+            Format::Csv(cells) | Format::Xlsx(Workbook { cells, .. }) => cells.list_lines(),
+            Format::Parquet(file) => file.lines.clone(),
+            Format::Jsonl(bytes) => read_json_lines(bytes)?,
         };
         let mut table = Self { file, format, lines, by_field: None, lists: Vec::new(), list_files: Vec::new() };
         if let Some(schema) = schema {
@@ -116,7 +116,7 @@ impl Table {
 
     fn read_list(&mut self, path: &Path, list: ListTable) -> io::Result<()> {
         let csv = match &self.format {
-            Format::Jsonl | Format::Parquet(_) => return Ok(()),
+            Format::Jsonl(_) | Format::Parquet(_) => return Ok(()),
             Format::Csv(_) if !list.locate_beside(path).exists() => None,
             Format::Csv(_) => {
                 let (file, bytes) = OpenedFile::read(&list.locate_beside(path))?;
@@ -154,12 +154,16 @@ impl Table {
         }
     }
 
-    /// Replaces its items, if they are in a table. `saved_ids` are the ids of the lines that are there.
+    /// Replaces a list's items. `saved_ids` are the ids of those that are there, whose notes stay with them.
     pub fn set_items(&mut self, line: usize, label: Option<&str>, saved_ids: &[String], provenance: ItemProvenance) {
-        let Some(((list, document), by_field)) = self.locate_list(line).zip(self.by_field.as_ref()) else { return };
-        let key = DocumentKey { image: self.get(line, "image"), ..lists::read_key(by_field.line(document)) };
+        let origins = Vec::from_iter(provenance.ids.iter().map(|id| saved_ids.iter().position(|saved| saved == id)));
+        let table = self.locate_list(line);
+        let image = self.get(line, "image");
+        let Some(by_field) = &mut self.by_field else { return };
+        let Some((list, document)) = table else { return by_field.set_item_origins(line, origins) };
+        let key = DocumentKey { image, ..lists::read_key(by_field.line(document)) };
         let items = self.lists[list].table.items.read_label(label.unwrap_or_default());
-        self.lists[list].set_items(document, &key, &items, saved_ids, provenance);
+        self.lists[list].set_items(document, &key, &items, &origins, provenance);
     }
 
     /// Gives its tables those columns of [`MARKS`] that they lack, unless that would do harm.
@@ -168,19 +172,17 @@ impl Table {
             // Sorting an Excel table would leave the columns beside it behind.
             Format::Xlsx(book) if book.has_tables() => return,
             Format::Csv(cells) | Format::Xlsx(Workbook { cells, .. }) => cells.add_columns(&MARKS),
-            Format::Parquet(file) => file.add_columns(&MARKS),
-            Format::Jsonl => {}
+            Format::Jsonl(_) | Format::Parquet(_) => {}
         }
         self.lists.iter_mut().for_each(|list| list.file.add_columns(&MARKS));
     }
 
-    /// Stray items, copies of the sheet, a guessed encoding, and column types that an update would not keep.
+    /// Stray items, copies of the sheet and a guessed encoding.
     pub fn warn_of_unread_parts(&self) -> impl Iterator<Item = String> {
         let of_file = match &self.format {
             Format::Xlsx(file) => file.warn_of_rival(),
-            Format::Parquet(file) => file.warn_of_noted_types(),
             Format::Csv(_) => [&self.file].into_iter().chain(&self.list_files).find_map(OpenedFile::warn_of_encoding),
-            Format::Jsonl => None,
+            Format::Jsonl(_) | Format::Parquet(_) => None,
         };
         self.lists.iter().filter_map(SavedList::warn_of_strays).chain(of_file)
     }
@@ -225,7 +227,7 @@ impl Table {
         match &self.format {
             Format::Csv(file) => file.header + 2 + line,
             Format::Xlsx(file) => file.cells.header + 2 + line,
-            Format::Jsonl | Format::Parquet(_) => line + 1,
+            Format::Jsonl(_) | Format::Parquet(_) => line + 1,
         }
     }
 
@@ -249,21 +251,25 @@ impl Table {
         }
         let lines = joined.as_ref().unwrap_or(&self.lines);
         let bytes = match &self.format {
-            Format::Csv(file) => file.encode(lines)?,
+            Format::Csv(file) => file.update(lines, (0..lines.len()).collect()).to_csv()?,
             Format::Parquet(file) => file.encode(lines)?,
-            Format::Xlsx(file) => file.encode(lines, &self.lists)?,
-            Format::Jsonl => {
-                let lines = lines.iter().map(|line| Ok(serde_json::to_string(line)? + "\n"));
-                lines.collect::<io::Result<String>>()?.into_bytes()
-            }
+            Format::Xlsx(file) => file.encode(lines, &self.lists).map_err(io::Error::other)?,
+            Format::Jsonl(_) => write_json_lines(lines),
         };
         // The lists come first. After a kill in between, they only repeat what has been decided.
         for (list, file) in self.lists.iter().zip(&self.list_files) {
-            let arranged = list.arrange(true);
-            file.replace_keeping_copy(&arranged.file.encode(&arranged.lines)?, copies)?;
+            file.replace_keeping_copy(&list.arrange(true).to_csv()?, copies)?;
         }
         self.file.replace_keeping_copy(&bytes, copies)
     }
+}
+
+fn read_json_lines(bytes: &[u8]) -> serde_json::Result<Vec<Line>> {
+    serde_json::Deserializer::from_slice(bytes.strip_prefix(delimited::BOM).unwrap_or(bytes)).into_iter().collect()
+}
+
+fn write_json_lines(lines: &[Line]) -> Vec<u8> {
+    lines.iter().flat_map(|line| format!("{}\n", Value::from(line.clone())).into_bytes()).collect()
 }
 
 fn row_number(line: &Line) -> Option<u64> {

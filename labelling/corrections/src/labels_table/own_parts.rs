@@ -3,23 +3,16 @@
 //! The earlier file takes the new one's cells, and then its place. Its lines stay where they are, so that notes,
 //! colours and formulas stay with their rows. New lines come last.
 
-use super::delimited::{BOM, Changes, Delimited};
-use super::{Format, Line, Table, list_known_columns, text};
+use super::delimited::{Changes, Delimited, TableUpdate};
+use super::{Format, Line, Table, list_known_columns, read_json_lines, text, write_json_lines};
 use quorum_data::schema::{ColumnType, ID_COLUMN, Schema, strip_mark};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 /// The columns by which a line is known again, the strictest first. Its file may have been renamed or replaced.
 const DOCUMENT_KEYS: [&[&str]; 3] = [&["id", "image", "question"], &["image", "image_hash"], &["image_hash"]];
-
-/// An earlier table with room for the new lines, and the changes that give it the new cells.
-pub(in crate::labels_table) struct Renewal {
-    pub file: Delimited,
-    pub changes: Changes,
-    pub text_columns: Vec<usize>,
-}
 
 /// A labels' file, and the schema that it was written with.
 pub struct WrittenFile<'a> {
@@ -33,14 +26,14 @@ pub struct WrittenFile<'a> {
 /// The additions may be in the `earlier` file alone. The `new` one is still whole.
 pub fn carry_own_parts(earlier: WrittenFile, new: WrittenFile) -> io::Result<()> {
     let written_keys = list_written_keys(earlier.schema.as_ref());
+    // Inside a value, a key of the earlier schema would look like a note.
+    let has_same_schema = earlier.schema.as_ref().map(Schema::prompt) == new.schema.as_ref().map(Schema::prompt);
     let old = Table::read(earlier.path, earlier.schema)?;
     let has_additions = match &old.format {
-        Format::Jsonl => return carry_keys(earlier.path, new.path, &written_keys),
+        Format::Jsonl(bytes) => return carry_keys(&read_json_lines(bytes)?, new.path, &written_keys, has_same_schema),
         Format::Parquet(file) => file.list_columns().any(|name| !is_written(&written_keys, name)),
         Format::Csv(cells) => has_own_columns(cells),
-        Format::Xlsx(book) => {
-            has_own_columns(&book.cells) || book.count_sheets()? > 1 + old.lists.len() || book.may_have_markup()?
-        }
+        Format::Xlsx(book) => has_own_columns(&book.cells) || !book.is_plain(1 + old.lists.len()).unwrap_or(false),
     };
     if !has_additions && !old.lists.iter().any(|list| has_own_columns(&list.file)) {
         return Ok(());
@@ -57,21 +50,18 @@ pub fn carry_own_parts(earlier: WrittenFile, new: WrittenFile) -> io::Result<()>
     }
     match (&old.format, &new.format) {
         (Format::Csv(old_cells), Format::Csv(cells)) => {
-            for (renewal, file) in lists.into_iter().zip(&new.list_files) {
-                if let Some(renewal) = renewal {
-                    file.replace(&renewal.file.encode_changes(renewal.changes)?)?;
-                }
+            for (update, file) in lists.into_iter().zip(&new.list_files) {
+                update.map_or(Ok(()), |update| file.replace(&update.to_csv()?))?;
             }
-            let renewal = renew(old_cells, cells, &DOCUMENT_KEYS);
-            new.file.replace(&renewal.file.encode_changes(renewal.changes)?)
+            new.file.replace(&renew(old_cells, cells, &DOCUMENT_KEYS).to_csv()?)
         }
         (Format::Xlsx(old_book), Format::Xlsx(book)) => {
             let mut sheets = vec![(old_book.sheet.as_str(), renew(&old_book.cells, &book.cells, &DOCUMENT_KEYS))];
-            for (renewal, list) in lists.into_iter().zip(&new.lists) {
-                let renewal = renewal.ok_or_else(|| io::Error::other("the schema has a new list"))?;
-                sheets.push((list.table.name.as_str(), renewal));
+            for (update, list) in lists.into_iter().zip(&new.lists) {
+                let update = update.ok_or_else(|| io::Error::other("the schema has a new list"))?;
+                sheets.push((list.table.name.as_str(), update));
             }
-            new.file.replace(&old_book.renew(sheets).map_err(io::Error::other)?)
+            new.file.replace(&old_book.write_sheets(sheets).map_err(io::Error::other)?)
         }
         _ => Err(io::Error::other("a Parquet file cannot take them over")),
     }
@@ -108,48 +98,36 @@ fn has_own_columns(table: &Delimited) -> bool {
     list_written_columns(table).len() < table.headings().len()
 }
 
-/// The lines of a table in any format.
-struct KeyedLines<'a> {
-    count: usize,
-    /// Gives the text that a line has in a column.
-    read: &'a dyn Fn(usize, &str) -> String,
-}
-
 /// For each `new` line, the `old` one that it continues.
-fn pair_lines(old: KeyedLines, new: KeyedLines, keys: &[&[&str]]) -> Vec<Option<usize>> {
-    let mut partners = vec![None; new.count];
-    let mut is_taken = vec![false; old.count];
+fn pair_lines(old: &[Line], new: &[Line], keys: &[&[&str]]) -> Vec<Option<usize>> {
+    let mut partners = vec![None; new.len()];
     for columns in keys {
+        let read_key = |line: &Line| Vec::from_iter(columns.iter().map(|column| read_cell(line, column)));
+        let taken = HashSet::<usize>::from_iter(partners.iter().flatten().copied());
         let mut free = HashMap::<Vec<String>, Vec<usize>>::new();
-        for line in (0..old.count).rev().filter(|&line| !is_taken[line]) {
-            free.entry(columns.iter().map(|column| (old.read)(line, column)).collect()).or_default().push(line);
+        for line in (0..old.len()).rev().filter(|line| !taken.contains(line)) {
+            free.entry(read_key(&old[line])).or_default().push(line);
         }
         free.retain(|key, _| key.iter().any(|cell| !cell.is_empty()));
-        for (line, partner) in partners.iter_mut().enumerate().filter(|(_, partner)| partner.is_none()) {
-            let key = Vec::from_iter(columns.iter().map(|column| (new.read)(line, column)));
-            *partner = free.get_mut(&key).and_then(Vec::pop);
-            if let Some(partner) = *partner {
-                is_taken[partner] = true;
-            }
+        for (line, partner) in new.iter().zip(&mut partners).filter(|(_, partner)| partner.is_none()) {
+            *partner = free.get_mut(&read_key(line)).and_then(Vec::pop);
         }
     }
     partners
 }
 
-fn read_cell(table: &Delimited, line: usize, column: &str) -> String {
-    table.find_column(column).map(|at| table.get(line, at).to_owned()).unwrap_or_default()
+fn read_cell(line: &Line, column: &str) -> String {
+    line.get(column).and_then(text).unwrap_or_default()
 }
 
-fn renew(old: &Delimited, new: &Delimited, keys: &[&[&str]]) -> Renewal {
+fn renew(old: &Delimited, new: &Delimited, keys: &[&[&str]]) -> TableUpdate {
+    let mut old_lines = old.list_lines();
     // A note belongs to its item, and not to the item's place in the list.
-    let read_old = |line, column: &str| match column {
-        "item" if old.has_other_cells(line) => String::new(),
-        _ => read_cell(old, line, column),
-    };
-    let read_new = |line, column: &str| read_cell(new, line, column);
-    let old_lines = KeyedLines { count: old.count_lines(), read: &read_old };
-    let partners = pair_lines(old_lines, KeyedLines { count: new.count_lines(), read: &read_new }, keys);
-    let mut length = old.count_lines();
+    for (_, line) in old_lines.iter_mut().enumerate().filter(|(at, _)| old.has_other_cells(*at)) {
+        line.remove("item");
+    }
+    let partners = pair_lines(&old_lines, &new.list_lines(), keys);
+    let mut length = old_lines.len();
     let mut sources = HashMap::new();
     for (line, partner) in partners.into_iter().enumerate() {
         sources.insert(partner.unwrap_or(length), line);
@@ -178,14 +156,16 @@ fn renew(old: &Delimited, new: &Delimited, keys: &[&[&str]]) -> Renewal {
             changes.entry(old.header).or_default().insert(at, Value::Null);
         }
         // A line without a `row` is a person's own, such as a sum.
-        for line in (0..length).filter(|line| sources.contains_key(line) || !read_old(*line, "row").is_empty()) {
+        for line in
+            (0..length).filter(|line| sources.contains_key(line) || !read_cell(&old_lines[*line], "row").is_empty())
+        {
             let cell = sources.get(&line).zip(from).map_or("", |(&source, from)| new.get(source, from));
             if cell != old.get(line, at) {
                 changes.entry(old.header + 1 + line).or_default().insert(at, to_value(strip_mark(cell), is_text));
             }
         }
     }
-    Renewal { file: old.rearrange(&Vec::from_iter(0..length)), changes, text_columns }
+    TableUpdate { changes, text_columns, ..old.rearrange((0..length).collect(), length) }
 }
 
 fn is_text_column(table: &Delimited, heading: &str) -> bool {
@@ -202,29 +182,29 @@ fn to_value(cell: &str, is_text: bool) -> Value {
 }
 
 /// Copies the keys that a person has added to lines of JSON.
-fn carry_keys(earlier: &Path, new: &Path, written: &HashSet<String>) -> io::Result<()> {
-    let parse = |bytes: &[u8]| -> io::Result<Vec<Line>> {
-        let json = bytes.strip_prefix(BOM).unwrap_or(bytes);
-        Ok(serde_json::Deserializer::from_slice(json).into_iter().collect::<Result<_, _>>()?)
-    };
-    let old = parse(&fs::read(earlier)?)?;
-    if old.iter().flat_map(Line::keys).all(|key| is_written(written, key)) {
-        return Ok(());
-    }
+fn carry_keys(old: &[Line], new: &Path, written: &HashSet<String>, looks_inside: bool) -> io::Result<()> {
     let (file, bytes) = super::OpenedFile::read(new)?;
-    let lines = parse(&bytes)?;
-    let read_old = |line: usize, key: &str| old[line].get(key).and_then(text).unwrap_or_default();
-    let read_new = |line: usize, key: &str| lines[line].get(key).and_then(text).unwrap_or_default();
-    let old_lines = KeyedLines { count: old.len(), read: &read_old };
-    let partners = pair_lines(old_lines, KeyedLines { count: lines.len(), read: &read_new }, &DOCUMENT_KEYS);
-
-    let mut json = String::new();
-    for (mut line, partner) in lines.into_iter().zip(partners) {
-        let own = partner.into_iter().flat_map(|partner| &old[partner]).filter(|(key, _)| !is_written(written, key));
-        for (key, value) in own {
-            line.entry(key).or_insert_with(|| value.clone());
+    let plain = read_json_lines(&bytes)?;
+    let mut lines = plain.clone();
+    for (line, partner) in lines.iter_mut().zip(pair_lines(old, &plain, &DOCUMENT_KEYS)) {
+        for (key, value) in partner.into_iter().flat_map(|partner| &old[partner]) {
+            if looks_inside && line.contains_key(key) || !is_written(written, key) {
+                carry_notes(value, line.entry(key).or_insert_with(|| value.clone()));
+            }
         }
-        json += &(serde_json::to_string(&line)? + "\n");
     }
-    file.replace(json.as_bytes())
+    if lines == plain { Ok(()) } else { file.replace(&write_json_lines(&lines)) }
+}
+
+/// Copies the keys that a person has added inside a value. An item takes those of one that has the same cells.
+pub(super) fn carry_notes(old: &Value, new: &mut Value) {
+    for item in new.as_array_mut().into_iter().flatten() {
+        let is_same =
+            |old: &&Value| item.as_object().is_some_and(|cells| cells.iter().all(|(key, cell)| old[key] == *cell));
+        carry_notes(old.as_array().into_iter().flatten().find(is_same).unwrap_or(&Value::Null), item);
+    }
+    let Some((old, new)) = old.as_object().zip(new.as_object_mut()) else { return };
+    for (key, value) in old {
+        carry_notes(value, new.entry(key).or_insert_with(|| value.clone()));
+    }
 }

@@ -1,11 +1,15 @@
 //! A Parquet file whose changed columns are encoded anew. The others are copied as they are, whatever their types.
 
-use super::{Column, Line, text};
+use super::{Column, Line, MARKS, text};
+use arrow_ipc::convert::try_schema_from_ipc_buffer;
+use arrow_schema::{Field, Schema};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use parquet::basic::{Compression, LogicalType, ZstdLevel};
+use parquet::arrow::{ARROW_SCHEMA_META_KEY, encode_arrow_schema};
+use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::{ParquetError, Result};
-use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::metadata::{KeyValue, RowGroupMetaData};
 use parquet::file::properties::WriterProperties;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
@@ -14,7 +18,7 @@ use quorum_data::dataset::read_parquet_lines;
 use quorum_data::schema::{ColumnShape, ColumnType};
 use quorum_data::table::{self, Cells};
 use serde_json::Value;
-use std::sync::Arc;
+use std::collections::HashMap;
 
 struct ShapedColumn {
     name: String,
@@ -24,21 +28,14 @@ struct ShapedColumn {
 pub(super) struct ParquetFile {
     bytes: Bytes,
     reader: SerializedFileReader<Bytes>,
-    /// Those that the file has.
+    /// Those that the file has, and the marks that it lacks.
     known: Vec<ShapedColumn>,
-    /// Columns of text that it is to get.
-    added: Vec<ShapedColumn>,
     /// The lines as they were read.
-    lines: Vec<Line>,
+    pub lines: Vec<Line>,
 }
 
 impl ParquetFile {
-    pub fn read(
-        bytes: Vec<u8>,
-        plain: &[Column],
-        nested: &[(&str, ColumnShape)],
-        lines: &mut Vec<Line>,
-    ) -> Result<Self> {
+    pub fn read(bytes: Vec<u8>, plain: &[Column], nested: &[(&str, ColumnShape)]) -> Result<Self> {
         let bytes = Bytes::from(bytes);
         let reader = SerializedFileReader::new(bytes.clone())?;
         let schema = reader.metadata().file_metadata().schema();
@@ -49,44 +46,35 @@ impl ParquetFile {
             };
             Some(ShapedColumn { name: field.name().to_owned(), shape })
         };
-        let known: Vec<ShapedColumn> = schema.get_fields().iter().filter_map(find_known).collect();
-        lines.extend(read_parquet_lines(bytes.clone(), |name| known.iter().any(|column| column.name == name))?);
-        Ok(Self { bytes, reader, known, added: Vec::new(), lines: lines.clone() })
+        let mut known = Vec::from_iter(schema.get_fields().iter().filter_map(find_known));
+        for name in MARKS.into_iter().filter(|mark| schema.get_fields().iter().all(|field| field.name() != *mark)) {
+            known.push(ShapedColumn { name: name.to_owned(), shape: ColumnShape::Plain(ColumnType::Text) });
+        }
+        let lines = read_parquet_lines(bytes.clone(), |name| known.iter().any(|column| column.name == name))?;
+        Ok(Self { bytes, reader, known, lines })
     }
 
     pub fn list_columns(&self) -> impl Iterator<Item = &str> {
         self.reader.metadata().file_metadata().schema().get_fields().iter().map(|field| field.name())
     }
 
-    /// Appends those of these columns that it lacks, unless another program's notes on its types would be lost.
-    pub fn add_columns(&mut self, names: &[&str]) {
-        if self.reader.metadata().file_metadata().key_value_metadata().is_some_and(|notes| !notes.is_empty()) {
-            return;
-        }
-        let missing = names.iter().filter(|&&name| self.list_columns().all(|present| present != name));
-        let to_column =
-            |name: &&str| ShapedColumn { name: (*name).to_owned(), shape: ColumnShape::Plain(ColumnType::Text) };
-        self.added = missing.map(to_column).collect();
-    }
-
     pub fn encode(&self, lines: &[Line]) -> Result<Vec<u8>> {
         let differs = |ShapedColumn { name, .. }: &&ShapedColumn| {
             lines.iter().zip(&self.lines).any(|(new, old)| new.get(name).map(text) != old.get(name).map(text))
         };
-        let changed = Vec::from_iter(self.known.iter().filter(differs).chain(&self.added));
-        let mut writer = self.writer(&changed)?;
+        let changed = Vec::from_iter(self.known.iter().filter(differs));
+        let fields = self.list_fields(&changed)?;
+        let mut writer = self.begin_file(fields.clone(), &changed)?;
         let mut rest = lines;
         for old in self.reader.metadata().row_groups().iter().filter(|group| group.num_rows() > 0) {
             let lines = rest.split_off(..old.num_rows().unsigned_abs() as usize).unwrap_or_default();
             let mut group = writer.next_row_group()?;
-            for name in self.list_columns().chain(self.added.iter().map(|column| column.name.as_str())) {
+            for name in fields.iter().map(|field| field.name()) {
                 match changed.iter().find(|column| column.name == name) {
                     Some(column) => {
                         let (bytes, file) = encode_column(column, lines)?;
-                        file.metadata()
-                            .row_groups()
-                            .iter()
-                            .try_for_each(|new| copy_column(name, &bytes, new, &mut group))?;
+                        let mut groups = file.metadata().row_groups().iter();
+                        groups.try_for_each(|new| copy_column(name, &bytes, new, &mut group))?;
                     }
                     None => copy_column(name, &self.bytes, old, &mut group)?,
                 }
@@ -96,71 +84,65 @@ impl ParquetFile {
         writer.into_inner()
     }
 
-    /// Names a person's column that needs the notes which [`Self::writer`] drops when it changes another's type.
-    pub fn warn_of_noted_types(&self) -> Option<String> {
-        let metadata = self.reader.metadata().file_metadata();
-        let fields = metadata.schema().get_fields();
-        let is_retyped = |column: &&ShapedColumn| declare(column).is_ok_and(|own| !fields.contains(&own));
-        let retyped = self.known.iter().find(is_retyped)?;
-        let pandas = metadata.key_value_metadata()?.iter().find(|note| note.key == "pandas");
-        let pandas: Value = pandas.and_then(|note| note.value.as_ref()?.parse().ok()).unwrap_or_default();
-        let needs_notes = |field: &&TypePtr| {
-            let logical = field.get_basic_info().logical_type_ref();
-            let is_zoned = matches!(logical, Some(LogicalType::Timestamp(kind)) if kind.is_adjusted_to_u_t_c);
-            let note = pandas["columns"].as_array().into_iter().flatten().find(|note| note["name"] == field.name());
-            let noted_type = note.and_then(|note| note["numpy_type"].as_str()).unwrap_or_default();
-            is_zoned || ["timedelta", "duration", "period"].iter().any(|name| noted_type.starts_with(name))
-        };
-        let mut added = fields.iter().filter(|field| self.known.iter().all(|known| known.name != field.name()));
-        let name = added.find(needs_notes)?.name();
-        Some(format!(
-            "a review may restore the type of `{}`, and added columns such as `{name}` then lose their time zone or \
-             unit; store them as text",
-            retyped.name
-        ))
+    /// The file's columns, of which the `changed` ones have the types that `label` gives them.
+    fn list_fields(&self, changed: &[&ShapedColumn]) -> Result<Vec<TypePtr>> {
+        let mut fields = self.reader.metadata().file_metadata().schema().get_fields().to_vec();
+        for column in changed {
+            let new = declare(column)?;
+            match fields.iter_mut().find(|field| field.name() == column.name) {
+                Some(old) if count_leaves(&new) < count_leaves(old) => {
+                    let why = "has keys that the schema lacks; move them to a column of their own";
+                    return Err(ParquetError::General(format!("`{}` {why}", column.name)));
+                }
+                Some(old) => *old = new,
+                None => fields.push(new),
+            }
+        }
+        Ok(fields)
     }
 
-    /// A writer in whose schema the `changed` columns have the types that `label` gives them.
-    fn writer(&self, changed: &[&ShapedColumn]) -> Result<SerializedFileWriter<Vec<u8>>> {
+    fn begin_file(&self, fields: Vec<TypePtr>, changed: &[&ShapedColumn]) -> Result<SerializedFileWriter<Vec<u8>>> {
         let old = self.reader.metadata().file_metadata();
-        let mut fields = Vec::new();
-        for field in old.schema().get_fields() {
-            let new = match changed.iter().find(|column| column.name == field.name()) {
-                Some(column) => declare(column)?,
-                None => field.clone(),
-            };
-            if count_leaves(&new) < count_leaves(field) {
-                let why =
-                    format!("`{}` has keys that the schema lacks; move them to a column of their own", field.name());
-                return Err(ParquetError::General(why));
-            }
-            fields.push(new);
-        }
-        for column in &self.added {
-            fields.push(declare(column)?);
-        }
-        // What Arrow and pandas note about the columns holds only while their types do.
-        let notes = old.key_value_metadata().filter(|_| fields == old.schema().get_fields()).cloned();
+        let revise = |note: &KeyValue| Some(KeyValue::new(note.key.clone(), revise_note(note, changed)?));
         let properties = WriterProperties::builder()
             .set_created_by("quorum".to_owned())
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_statistics_enabled(parquet::file::properties::EnabledStatistics::Chunk)
             .set_offset_index_disabled(true)
-            .set_key_value_metadata(notes);
-        SerializedFileWriter::new(
-            Vec::new(),
-            Arc::new(with_fields(old.schema(), fields)?),
-            Arc::new(properties.build()),
-        )
+            .set_key_value_metadata(old.key_value_metadata().map(|notes| notes.iter().filter_map(revise).collect()));
+        let schema = Type::group_type_builder(old.schema().name()).with_fields(fields).build()?;
+        SerializedFileWriter::new(Vec::new(), schema.into(), properties.build().into())
     }
+}
+
+/// Arrow and pandas note types that Parquet lacks, such as a time zone. Those of the `changed` columns no longer hold.
+fn revise_note(note: &KeyValue, changed: &[&ShapedColumn]) -> Option<String> {
+    let text = note.value.as_ref()?;
+    if note.key == "pandas" {
+        let mut pandas: Value = text.parse().ok()?;
+        let columns = pandas.get_mut("columns")?.as_array_mut()?.iter_mut();
+        let stale = columns.filter(|noted| changed.iter().any(|column| noted["field_name"] == column.name));
+        stale.for_each(|noted| noted["numpy_type"] = "object".into());
+        return Some(pandas.to_string());
+    }
+    if note.key != ARROW_SCHEMA_META_KEY {
+        return Some(text.clone());
+    }
+    let old = try_schema_from_ipc_buffer(&BASE64_STANDARD.decode(text).ok()?).ok()?;
+    let mut fields = old.fields.to_vec();
+    for column in changed {
+        let new = Field::new(&column.name, to_cells(column, &[]).to_array().ok()?.data_type().clone(), true);
+        let at = old.index_of(&column.name).unwrap_or(fields.len());
+        fields.splice(at..fields.len().min(at + 1), [new.into()]);
+    }
+    let revise =
+        |(key, value): (String, String)| Some((key.clone(), revise_note(&KeyValue::new(key, value), changed)?));
+    let notes = HashMap::<_, _>::from_iter(old.metadata.into_iter().filter_map(revise));
+    Some(encode_arrow_schema(&Schema::new_with_metadata(fields, notes)))
 }
 
 fn count_leaves(field: &TypePtr) -> usize {
     if field.is_group() { field.get_fields().iter().map(count_leaves).sum() } else { 1 }
-}
-
-fn with_fields(schema: &Type, fields: Vec<TypePtr>) -> Result<Type> {
-    Type::group_type_builder(schema.name()).with_fields(fields).build()
 }
 
 /// A file with this column alone, and its reader.
@@ -214,3 +196,6 @@ fn to_cells(column: &ShapedColumn, lines: &[Line]) -> Cells {
     };
     Cells::from_json(column_type, Vec::from_iter(lines.iter().map(typed)).iter())
 }
+
+#[cfg(test)]
+mod tests;

@@ -28,7 +28,7 @@ fn compare_column(schema: &str, pairs: &str, locale: &str, has_types: bool) -> S
         CellChange::Typed(label) => label.as_str(),
         CellChange::None => "=",
         CellChange::Rewritten => "~",
-        CellChange::Unclear(_) | CellChange::WithoutCentury(_) | CellChange::WithoutScale(_) => "?",
+        CellChange::Unclear(_) => "?",
     });
     Vec::from_iter(shown).join(" ")
 }

@@ -2,96 +2,57 @@
 
 use super::formulas::has_formula;
 use super::styles::Styles;
-use super::xml::read_attribute;
+use super::xml::{find_elements, replace_elements};
 use super::{Result, UNKNOWN_LAYOUT};
 use crate::labels_table::delimited::Changes;
 use crate::labels_table::text;
 use quick_xml::escape::escape;
-use quick_xml::events::Event;
-use quick_xml::{Reader, Writer};
 use quorum_store::record::escape::as_workbook_number;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::Write;
 
 /// In units of UTF-16. Excel treats a workbook with a longer text as damaged.
 const MAX_CELL_LENGTH: usize = 32_767;
 
 pub(super) struct CellWriter<'a> {
-    writer: Writer<Vec<u8>>,
-    styles: &'a mut Styles,
+    pub styles: &'a mut Styles,
     /// Counted from 0.
-    text_columns: Vec<usize>,
+    pub text_columns: Vec<usize>,
 }
 
-impl<'a> CellWriter<'a> {
-    pub fn new(styles: &'a mut Styles, text_columns: Vec<usize>) -> Self {
-        Self { writer: Writer::new(Vec::new()), styles, text_columns }
-    }
-
+impl CellWriter<'_> {
     pub fn replace_cells(mut self, xml: &str, mut changes: Changes) -> Result<String> {
-        let mut reader = Reader::from_str(xml);
-        reader.config_mut().expand_empty_elements = true;
-        loop {
-            let event = reader.read_event()?;
-            self.writer.write_event(event.borrow())?;
-            match event {
-                Event::Start(tag) if tag.name().as_ref() == "row" => {
-                    let number: usize = read_attribute(&tag, "r").ok_or(UNKNOWN_LAYOUT)?.parse()?;
-                    if let Some(values) = changes.remove(&number.saturating_sub(1)) {
-                        self.replace_in_row(&mut reader, number, values)?;
-                    }
-                }
-                Event::Eof if changes.is_empty() => return Ok(String::from_utf8(self.writer.into_inner())?),
-                Event::Eof => return Err(UNKNOWN_LAYOUT.into()),
-                _ => {}
-            }
-        }
+        let sheet = replace_elements(xml, "row", |row| {
+            // New cells have no namespace prefix.
+            let number = row.read_attribute("r").filter(|_| row.tag.name().prefix().is_none());
+            let number: usize = number.ok_or(UNKNOWN_LAYOUT)?.parse()?;
+            let Some(values) = changes.remove(&number.saturating_sub(1)) else { return Ok(None) };
+            Ok(Some(row.wrap(&self.replace_in_row(row.content, number, values)?)))
+        })?;
+        if changes.is_empty() { Ok(sheet) } else { Err(UNKNOWN_LAYOUT.into()) }
     }
 
-    /// Copies the rest of a row with new `values`. A blank cell may have no element, and then gets one in its place.
-    fn replace_in_row(
-        &mut self,
-        reader: &mut Reader<&[u8]>,
-        row: usize,
-        mut values: BTreeMap<usize, Value>,
-    ) -> Result<()> {
-        loop {
-            let event = reader.read_event()?;
-            match &event {
-                Event::Start(tag) if tag.name().as_ref() == "c" => {
-                    let reference = read_attribute(tag, "r").ok_or(UNKNOWN_LAYOUT)?;
-                    let column = parse_column(&reference);
-                    self.insert_cells(row, values.extract_if(..column, |_, _| true))?;
-                    if let Some(value) = values.remove(&column) {
-                        // Other cells may share a formula, so it cannot simply go.
-                        if has_formula(&reader.read_text(tag.name())?)? {
-                            return Err(format!("cell {reference} has a formula; replace it by its value").into());
-                        }
-                        let style = read_attribute(tag, "s").and_then(|style| style.parse().ok()).unwrap_or(0);
-                        self.write_cell(row, column, style, &value)?;
-                        continue;
-                    }
-                }
-                Event::End(tag) if tag.name().as_ref() == "row" => {
-                    self.insert_cells(row, values.into_iter())?;
-                    return Ok(self.writer.write_event(event)?);
-                }
-                Event::Eof => return Err(UNKNOWN_LAYOUT.into()),
-                _ => {}
+    /// The content of a row with new `values`. A blank cell may have no element, and then gets one in its place.
+    fn replace_in_row(&mut self, xml: &str, row: usize, values: BTreeMap<usize, Value>) -> Result<String> {
+        let mut cells = BTreeMap::new();
+        let mut styles = BTreeMap::new();
+        for cell in find_elements(xml, "c")? {
+            let reference = cell.read_attribute("r").ok_or(UNKNOWN_LAYOUT)?;
+            let column = parse_column(&reference);
+            // Other cells may share a formula, so it cannot simply go.
+            if values.contains_key(&column) && has_formula(cell.content)? {
+                return Err(format!("cell {reference} has a formula; replace it by its value").into());
             }
-            self.writer.write_event(event)?;
+            styles.insert(column, cell.read_attribute("s").and_then(|style| style.parse().ok()).unwrap_or(0));
+            cells.insert(column, cell.wrap(cell.content));
         }
-    }
-
-    fn insert_cells(&mut self, row: usize, values: impl Iterator<Item = (usize, Value)>) -> Result<()> {
         for (column, value) in values {
-            self.write_cell(row, column, 0, &value)?;
+            cells.insert(column, self.write_cell(row, column, styles.remove(&column).unwrap_or(0), &value)?);
         }
-        Ok(())
+        Ok(cells.into_values().collect())
     }
 
-    fn write_cell(&mut self, row: usize, column: usize, style: usize, value: &Value) -> Result<()> {
+    fn write_cell(&mut self, row: usize, column: usize, style: usize, value: &Value) -> Result<String> {
         let is_number = as_workbook_number(value).is_some();
         let style = match value {
             Value::Null if !self.text_columns.contains(&column) => style,
@@ -99,13 +60,11 @@ impl<'a> CellWriter<'a> {
             _ if is_number => self.styles.adapt_to_number(style)?,
             _ => self.styles.adapt_to_text(style)?,
         };
-        let out = self.writer.get_mut();
         let reference = format!("{}{row}", name_column(column));
-        write!(out, r#"<c r="{reference}" s="{style}""#)?;
-        match value {
-            Value::Null => write!(out, "/>")?,
-            Value::Bool(truth) => write!(out, r#" t="b"><v>{}</v></c>"#, u8::from(*truth))?,
-            _ if is_number => write!(out, "><v>{value}</v></c>")?,
+        let rest = match value {
+            Value::Null => "/>".to_owned(),
+            Value::Bool(truth) => format!(r#" t="b"><v>{}</v></c>"#, u8::from(*truth)),
+            _ if is_number => format!("><v>{value}</v></c>"),
             _ => {
                 let text = text(value).unwrap_or_default();
                 if text.encode_utf16().count() > MAX_CELL_LENGTH {
@@ -113,11 +72,13 @@ impl<'a> CellWriter<'a> {
                     let remedy = "shorten it in the review, or use `quorum export` to write JSON Lines";
                     return Err(format!("the text for cell {reference} {problem}; {remedy}").into());
                 }
-                let text = escape_for_excel(&text);
-                write!(out, r#" t="inlineStr"><is><t xml:space="preserve">{}</t></is></c>"#, escape(&text))?;
+                format!(
+                    r#" t="inlineStr"><is><t xml:space="preserve">{}</t></is></c>"#,
+                    escape(escape_for_excel(&text))
+                )
             }
-        }
-        Ok(())
+        };
+        Ok(format!(r#"<c r="{reference}" s="{style}"{rest}"#))
     }
 }
 
@@ -159,7 +120,7 @@ mod tests {
 
     fn replace(row: usize, values: &[(usize, Value)]) -> Result<String> {
         let changes = Changes::from([(row, values.iter().cloned().collect())]);
-        CellWriter::new(&mut Styles::default(), Vec::new()).replace_cells(ROW, changes)
+        CellWriter { styles: &mut Styles::default(), text_columns: Vec::new() }.replace_cells(ROW, changes)
     }
 
     #[test]
@@ -176,6 +137,7 @@ mod tests {
     #[test]
     fn a_change_that_cannot_be_made_is_an_error() {
         assert!(replace(1, &[(2, json!(1))]).unwrap_err().to_string().contains("C2 has a formula"));
+        assert!(!has_formula(r#"<f aca="false">TRUE()</f><v>1</v>"#).unwrap());
         assert!(replace(5, &[(0, json!(1))]).is_err());
     }
 

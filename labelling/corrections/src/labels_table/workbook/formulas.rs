@@ -7,9 +7,9 @@ use super::{Result, UNKNOWN_LAYOUT};
 /// The elements of `workbook.xml` that its schema puts last before `calcPr`, the latest first.
 const BEFORE_CALCULATION: [&str; 4] = ["definedNames", "externalReferences", "functionGroups", "sheets"];
 
-/// Whether the content of a cell's element has a formula.
+/// Whether the content of a cell's element has a formula. LibreOffice saves a plain truth value as one.
 pub(super) fn has_formula(content: &str) -> Result<bool> {
-    Ok(!find_elements(content, "f")?.is_empty())
+    Ok(find_elements(content, "f")?.iter().any(|formula| !["TRUE()", "FALSE()"].contains(&formula.content)))
 }
 
 /// Removes the stored values of a sheet's formulas, since LibreOffice computes only those that have none.

@@ -7,13 +7,12 @@ mod rows;
 mod styles;
 mod xml;
 
-use super::delimited::{Changes, Delimited};
-use super::lists::{ArrangedList, SavedList};
-use super::own_parts::Renewal;
+use super::delimited::{Changes, Delimited, TableUpdate};
+use super::lists::SavedList;
 use super::{Column, Line};
 use cells::{CellWriter, parse_column};
 use quorum_data::dataset::SheetRequest;
-use quorum_data::schema::{ColumnType, ListTable};
+use quorum_data::schema::ListTable;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, Cursor, Write};
@@ -58,13 +57,12 @@ impl Workbook {
         request: SheetRequest,
         columns: Vec<Column>,
         labels: &str,
-        lines: &mut Vec<Line>,
     ) -> io::Result<Self> {
         let sheets = request.clone().read_rivals(path, &OWN_SHEETS).map_err(io::Error::other)?;
         let mut tables = sheets.into_iter().filter(|sheet| Delimited::has_header(&sheet.csv, labels, &KEY_COLUMNS));
         let sheet = tables.next().map_or_else(|| request.read(path), Ok).map_err(io::Error::other)?;
         let rival = tables.find(|other| other.csv != sheet.csv).map(|other| other.name);
-        let cells = Delimited::read(sheet.csv.as_bytes(), columns, labels, lines)?;
+        let cells = Delimited::read(sheet.csv.as_bytes(), columns, labels)?;
         Ok(Self { bytes, sheet: sheet.name, cells, rival })
     }
 
@@ -76,123 +74,75 @@ impl Workbook {
         ))
     }
 
-    pub fn encode(&self, lines: &[Line], lists: &[SavedList]) -> io::Result<Vec<u8>> {
-        self.copy_with(lines, lists).map_err(io::Error::other)
-    }
-
-    fn copy_with(&self, lines: &[Line], lists: &[SavedList]) -> Result<Vec<u8>> {
-        if lists.is_empty() && self.cells.find_changes(lines).is_empty() {
-            return Ok(self.bytes.clone());
-        }
-        let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
-        let changed = self.change_parts(&mut archive, lines, lists)?;
-        pack(&mut archive, &changed)
-    }
-
-    pub fn count_sheets(&self) -> io::Result<usize> {
-        let count = || -> Result<usize> {
-            let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
-            Ok(find_elements(&read_part(&mut archive, WORKBOOK)?, "sheet")?.len())
-        };
-        count().map_err(io::Error::other)
+    fn open(&self) -> Result<Archive<'_>> {
+        Ok(ZipArchive::new(Cursor::new(&self.bytes[..]))?)
     }
 
     pub fn has_tables(&self) -> bool {
-        let types = ZipArchive::new(Cursor::new(&self.bytes[..])).map(|mut archive| read_part(&mut archive, TYPES));
-        matches!(types, Ok(Ok(xml)) if xml.contains("spreadsheetml.table+xml"))
+        let types = self.open().and_then(|mut archive| read_part(&mut archive, TYPES));
+        types.is_ok_and(|xml| xml.contains("spreadsheetml.table+xml"))
     }
 
-    /// Whether it may have a person's comments or colours. Any program that adds some writes its own properties.
-    pub fn may_have_markup(&self) -> io::Result<bool> {
-        let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..])).map_err(io::Error::other)?;
-        Ok(!read_part(&mut archive, PROPERTIES).is_ok_and(|xml| xml.contains(OWN_VERSION)))
+    /// Whether it has only so many sheets, and no comments or colours. A program that adds some writes its own
+    /// properties.
+    pub fn is_plain(&self, sheets: usize) -> Result<bool> {
+        let mut archive = self.open()?;
+        let is_own = read_part(&mut archive, PROPERTIES)?.contains(OWN_VERSION);
+        Ok(is_own && list_sheet_parts(&mut archive)?.len() <= sheets)
     }
 
-    /// The workbook with new contents in some of its sheets, each given with its name.
-    pub fn renew(&self, sheets: Vec<(&str, Renewal)>) -> Result<Vec<u8>> {
-        let mut archive = ZipArchive::new(Cursor::new(&self.bytes[..]))?;
-        let workbook = read_part(&mut archive, WORKBOOK)?;
-        let mut sheet_parts = list_sheet_parts(&workbook, &read_part(&mut archive, RELATIONSHIPS)?)?;
+    pub fn encode(&self, lines: &[Line], lists: &[SavedList]) -> Result<Vec<u8>> {
+        let update = self.cells.update(lines, (0..lines.len()).collect());
+        if lists.is_empty() && update.changes.is_empty() {
+            return Ok(self.bytes.clone());
+        }
+        let mut archive = self.open()?;
+        let parts = list_sheet_parts(&mut archive)?;
+        // A formula on any sheet may name a list's cells by their place.
+        let has_formulas =
+            |part: &String| read_part(&mut archive, part).and_then(|xml| formulas::has_formula(&xml)).unwrap_or(true);
+        let may_move = !lists.is_empty() && !parts.values().any(has_formulas);
+
+        let mut sheets = vec![(self.sheet.as_str(), update)];
+        for list in lists {
+            let part = parts.get(&list.table.name.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
+            let has_anchors = rows::has_anchors(&read_part(&mut archive, part)?);
+            sheets.push((&list.table.name, list.arrange(may_move && !has_anchors)));
+        }
+        self.write_sheets(sheets)
+    }
+
+    /// The workbook after the updates of some of its sheets, each given with its name.
+    pub fn write_sheets(&self, sheets: Vec<(&str, TableUpdate)>) -> Result<Vec<u8>> {
+        let mut archive = self.open()?;
+        let mut sheet_parts = list_sheet_parts(&mut archive)?;
+        // A workbook need not have styles.
         let styles_xml = read_part(&mut archive, STYLES).unwrap_or_default();
         let mut styles = Styles::read(&styles_xml)?;
 
         let mut parts = BTreeMap::new();
-        for (name, Renewal { file, changes, text_columns }) in sheets {
+        for (name, update) in sheets {
             let part = sheet_parts.remove(&name.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
-            let length = file.count_lines();
-            let arranged = ArrangedList { file, lines: Vec::new(), order: (0..length).collect(), length };
-            for table in list_table_parts(&mut archive, &part)? {
-                let xml = rows::extend_table(&read_part(&mut archive, &table)?, &arranged)?;
-                parts.insert(table, xml);
+            if update.length > update.old_length {
+                for table in list_table_parts(&mut archive, &part)? {
+                    let xml = rows::extend_table(&read_part(&mut archive, &table)?, &update)?;
+                    parts.insert(table, xml);
+                }
             }
-            let sheet = rows::arrange_rows(&read_part(&mut archive, &part)?, &arranged)?;
-            let writer = CellWriter::new(&mut styles, text_columns);
-            parts.insert(part, write_changes(&sheet, &arranged.file, changes, writer)?);
+            let sheet = write_sheet(read_part(&mut archive, &part)?, update, &mut styles);
+            parts.insert(part, sheet.map_err(|why| format!("in the sheet `{name}`, {why}"))?);
         }
-        parts.extend(recalculate(&mut archive, &workbook, sheet_parts)?);
+        for part in sheet_parts.into_values() {
+            // Another sheet that cannot be read is copied as it is.
+            let sheet = read_part(&mut archive, &part).and_then(|xml| formulas::drop_stored_values(&xml, |_| false));
+            parts.extend(sheet.ok().map(|sheet| (part, sheet)));
+        }
+        parts.insert(WORKBOOK.to_owned(), formulas::request_calculation(&read_part(&mut archive, WORKBOOK)?)?);
         if !styles_xml.is_empty() {
             parts.insert(STYLES.to_owned(), styles.write(&styles_xml)?);
         }
         pack(&mut archive, &parts)
     }
-
-    /// The new XML of the archive's files, by name.
-    fn change_parts(
-        &self,
-        archive: &mut Archive,
-        lines: &[Line],
-        lists: &[SavedList],
-    ) -> Result<BTreeMap<String, String>> {
-        let workbook = read_part(archive, WORKBOOK)?;
-        let mut sheet_parts = list_sheet_parts(&workbook, &read_part(archive, RELATIONSHIPS)?)?;
-        // A workbook need not have styles.
-        let styles_xml = read_part(archive, STYLES).unwrap_or_default();
-        let mut styles = Styles::read(&styles_xml)?;
-
-        // A formula on any sheet may name a list's cells by their place.
-        let has_formulas =
-            |part: &String| read_part(archive, part).and_then(|xml| formulas::has_formula(&xml)).unwrap_or(true);
-        let may_move = !lists.is_empty() && !sheet_parts.values().any(has_formulas);
-
-        let mut parts = BTreeMap::new();
-        let own_part = sheet_parts.remove(&self.sheet.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
-        let sheet = write_lines(&read_part(archive, &own_part)?, &self.cells, lines, &mut styles)?;
-        parts.insert(own_part, sheet);
-        for list in lists {
-            let part = sheet_parts.remove(&list.table.name.to_lowercase()).ok_or(UNKNOWN_LAYOUT)?;
-            let sheet = read_part(archive, &part)?;
-            let arranged = list.arrange(may_move && !rows::has_anchors(&sheet));
-            if list.has_grown() {
-                for table in list_table_parts(archive, &part)? {
-                    let xml = rows::extend_table(&read_part(archive, &table)?, &arranged)?;
-                    parts.insert(table, xml);
-                }
-            }
-            let sheet =
-                write_lines(&rows::arrange_rows(&sheet, &arranged)?, &arranged.file, &arranged.lines, &mut styles);
-            parts.insert(part, sheet.map_err(|why| format!("in the sheet `{}`, {why}", list.table.name))?);
-        }
-        parts.extend(recalculate(archive, &workbook, sheet_parts)?);
-        if !styles_xml.is_empty() {
-            parts.insert(STYLES.to_owned(), styles.write(&styles_xml)?);
-        }
-        Ok(parts)
-    }
-}
-
-/// The parts that have a spreadsheet compute the formulas of the `other_sheets` again.
-fn recalculate(
-    archive: &mut Archive,
-    workbook: &str,
-    other_sheets: BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>> {
-    let mut parts = BTreeMap::from([(WORKBOOK.to_owned(), formulas::request_calculation(workbook)?)]);
-    for part in other_sheets.into_values() {
-        // Another sheet that cannot be read is copied as it is.
-        let sheet = read_part(archive, &part).and_then(|xml| formulas::drop_stored_values(&xml, |_| false));
-        parts.extend(sheet.ok().map(|sheet| (part, sheet)));
-    }
-    Ok(parts)
 }
 
 /// A copy of the archive with the `changed` XML, unless that would be too large to be read again.
@@ -222,23 +172,21 @@ fn pack(archive: &mut Archive, changed: &BTreeMap<String, String>) -> Result<Vec
     Ok(copy.finish()?.into_inner())
 }
 
-/// The XML of a sheet that had these `cells`, and now has the `lines`.
-fn write_lines(xml: &str, cells: &Delimited, lines: &[Line], styles: &mut Styles) -> Result<String> {
-    let columns = cells.columns();
-    let text_columns = columns.iter().filter(|(column, _)| column.column_type == ColumnType::Text);
-    let writer = CellWriter::new(styles, text_columns.map(|(_, at)| *at).collect());
-    write_changes(xml, cells, cells.find_changes(lines), writer)
-}
-
-fn write_changes(xml: &str, cells: &Delimited, changes: Changes, writer: CellWriter) -> Result<String> {
-    let columns = cells.columns();
-    let image_column = columns.iter().find(|(column, _)| column.name == "image").map(|(_, at)| *at);
-    let unlinked = image_column.map(|column| drop_links(xml, column, &changes)).transpose()?;
-    let last_heading = changes.get(&cells.header).and_then(|headings| headings.keys().max().copied());
-    let mut sheet = writer.replace_cells(unlinked.as_deref().unwrap_or(xml), changes)?;
-    if let Some(column) = last_heading {
+/// The XML of a sheet after its update.
+fn write_sheet(mut sheet: String, update: TableUpdate, styles: &mut Styles) -> Result<String> {
+    if !update.order.iter().copied().eq(0..update.old_length) {
+        sheet = rows::arrange_rows(&sheet, &update)?;
+    }
+    let columns = update.file.columns();
+    if let Some((_, column)) = columns.iter().find(|(column, _)| column.name == "image") {
+        sheet = drop_links(&sheet, *column, &update.changes)?;
+    }
+    if let Some((&column, _)) = update.changes.get(&update.file.header).and_then(BTreeMap::last_key_value) {
         sheet = rows::widen_filter(&sheet, column)?;
     }
+    // Readers that trust this optional element would miss new rows and columns.
+    sheet = replace_elements(&sheet, "dimension", |_| Ok(Some(String::new())))?;
+    sheet = CellWriter { styles, text_columns: update.text_columns }.replace_cells(&sheet, update.changes)?;
     // Quorum computes no formulas, so it needs the stored values of its own columns.
     formulas::drop_stored_values(&sheet, |reference| columns.iter().any(|(_, at)| *at == parse_column(reference)))
 }
@@ -276,13 +224,13 @@ fn list_table_parts(archive: &mut Archive, sheet_part: &str) -> Result<Vec<Strin
 }
 
 /// The file in the archive that holds each sheet, by the sheet's name in lower case.
-fn list_sheet_parts(workbook: &str, relationships: &str) -> Result<BTreeMap<String, String>> {
+fn list_sheet_parts(archive: &mut Archive) -> Result<BTreeMap<String, String>> {
     let mut targets = BTreeMap::new();
-    for relationship in find_elements(relationships, "Relationship")? {
+    for relationship in find_elements(&read_part(archive, RELATIONSHIPS)?, "Relationship")? {
         targets.extend(relationship.read_attribute("Id").zip(relationship.read_attribute("Target")));
     }
     let mut parts = BTreeMap::new();
-    for sheet in find_elements(workbook, "sheet")? {
+    for sheet in find_elements(&read_part(archive, WORKBOOK)?, "sheet")? {
         let Some(target) = sheet.read_attribute("id").and_then(|id| targets.get(&id)) else { continue };
         let part = target.strip_prefix('/').map_or_else(|| format!("xl/{target}"), str::to_owned);
         parts.insert(sheet.read_attribute("name").ok_or(UNKNOWN_LAYOUT)?.to_lowercase(), part);

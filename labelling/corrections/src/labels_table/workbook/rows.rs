@@ -3,7 +3,7 @@
 use super::cells::{name_column, parse_column};
 use super::xml::{Element, find_elements, replace_elements};
 use super::{Result, UNKNOWN_LAYOUT};
-use crate::labels_table::lists::ArrangedList;
+use crate::labels_table::delimited::TableUpdate;
 use std::collections::BTreeMap;
 
 /// Elements of a sheet that name cells by their place, and would not move with them.
@@ -14,7 +14,7 @@ pub(super) fn has_anchors(sheet: &str) -> bool {
 }
 
 /// Afterwards, each of the list's lines has an element.
-pub(super) fn arrange_rows(sheet: &str, list: &ArrangedList) -> Result<String> {
+pub(super) fn arrange_rows(sheet: &str, list: &TableUpdate) -> Result<String> {
     let first = list.file.header + 2;
     let last = first + list.order.len() - 1;
     let sheet = replace_elements(sheet, "sheetData", |data| {
@@ -34,14 +34,12 @@ pub(super) fn arrange_rows(sheet: &str, list: &ArrangedList) -> Result<String> {
         xml.extend(below.values().map(|row| row.wrap(row.content)));
         Ok(Some(data.wrap(&xml)))
     })?;
-    let sheet = replace_elements(&sheet, "autoFilter", |filter| Ok(Some(set_last_row(filter, "ref", last))))?;
-    // Readers that trust this optional element would miss the new rows.
-    replace_elements(&sheet, "dimension", |_| Ok(Some(String::new())))
+    replace_elements(&sheet, "autoFilter", |filter| Ok(Some(set_last_row(filter, "ref", last))))
 }
 
 /// Lets the sheet's filter reach this column, so that sorting moves it with the others.
 pub(super) fn widen_filter(sheet: &str, column: usize) -> Result<String> {
-    let sheet = replace_elements(sheet, "autoFilter", |mut filter| {
+    replace_elements(sheet, "autoFilter", |mut filter| {
         let range = filter.read_attribute("ref").unwrap_or_default();
         let Some((start, end)) = range.split_once(':').filter(|(_, end)| parse_column(end) < column) else {
             return Ok(None);
@@ -49,12 +47,11 @@ pub(super) fn widen_filter(sheet: &str, column: usize) -> Result<String> {
         let last_row = end.trim_start_matches(char::is_alphabetic);
         filter.set_attribute("ref", &format!("{start}:{}{last_row}", name_column(column)));
         Ok(Some(filter.wrap(filter.content)))
-    })?;
-    replace_elements(&sheet, "dimension", |_| Ok(Some(String::new())))
+    })
 }
 
 /// Lengthens the range of an Excel table that holds the list, so that its sums and filters include new lines.
-pub(super) fn extend_table(xml: &str, list: &ArrangedList) -> Result<String> {
+pub(super) fn extend_table(xml: &str, list: &TableUpdate) -> Result<String> {
     let header = list.file.header + 1;
     let last = header + list.order.len();
     let parse_row = |cell: &str| cell.trim_start_matches(char::is_alphabetic).parse::<usize>();

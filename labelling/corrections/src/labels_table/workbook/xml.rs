@@ -16,7 +16,9 @@ pub(super) struct Element<'a> {
 
 impl Element<'_> {
     pub fn read_attribute(&self, name: &str) -> Option<String> {
-        read_attribute(&self.tag, name)
+        let attribute =
+            self.tag.attributes().flatten().find(|attribute| attribute.key.local_name().as_ref() == name)?;
+        Some(unescape(&attribute.value).ok()?.into_owned())
     }
 
     pub fn remove_attribute(&mut self, name: &str) {
@@ -34,11 +36,6 @@ impl Element<'_> {
     pub fn wrap(&self, content: &str) -> String {
         format!("<{}{}>{content}</{0}>", self.tag.name().as_ref(), self.tag.attributes_raw())
     }
-}
-
-pub(super) fn read_attribute(tag: &BytesStart, name: &str) -> Option<String> {
-    let attribute = tag.attributes().flatten().find(|attribute| attribute.key.local_name().as_ref() == name)?;
-    Some(unescape(&attribute.value).ok()?.into_owned())
 }
 
 /// The outermost elements of this name, in order.

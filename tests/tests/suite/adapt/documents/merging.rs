@@ -1,7 +1,7 @@
 //! The sheet and the form are merged cell by cell, whichever comes first.
 
 use super::Project;
-use super::invoice::{Form, LABEL, LAMP, PAPER, Sheet, TOTAL, VOTERS, label, list_amounts, run_to_line};
+use super::invoice::{Form, LABEL, LAMP, PAPER, Sheet, TOTAL, VOTERS, label, list_amounts, project, run_to_line};
 use crate::review_page::Page;
 use serde_json::json;
 use std::fs;
@@ -252,4 +252,77 @@ fn a_workbooks_filter_reaches_the_ids_that_it_gets() {
     assert!(read_part(&project, items).contains(r#"ref="A1:K5""#));
     Page::open(&project, "out.xlsx").state();
     assert!(read_part(&project, items).contains(r#"<autoFilter ref="A1:M5""#), "{}", read_part(&project, items));
+}
+
+#[test]
+fn fields_and_items_vote_with_the_zeros_that_a_program_has_dropped() {
+    let project = project();
+    let reading = project.read("a.jsonl").replace("2026-0142", "00123").replace(LAMP, "0077");
+    fs::write(project.at("a.jsonl"), reading).unwrap();
+    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.csv"));
+    let mut sheet = Sheet::open(&project);
+    sheet.documents[0].insert("number".into(), "123".into());
+    sheet.items[2].insert("name".into(), "77".into());
+    sheet.edit(&project, PAPER, "5");
+
+    let (line, _) = run_to_line(&project, &format!("{LABEL} --voter out.csv"));
+    assert_eq!(json!([line["number"], line["items"][2]["name"]]), json!(["00123", "0077"]));
+    assert_eq!(list_amounts(&line), [5.0, 163.4, 119.85, 876.0]);
+}
+
+#[test]
+fn a_note_in_json_stays_with_its_item_and_goes_with_it() {
+    let project = label("out.jsonl");
+    let mut line = project.lines("out.jsonl").remove(0);
+    for item in line["items"].as_array_mut().unwrap() {
+        item["note"] = item["name"].clone();
+    }
+    fs::write(project.at("out.jsonl"), line.to_string()).unwrap();
+    let page = Page::open(&project, "out.jsonl");
+    let mut form = Form::load(&page);
+    form.0["fields"][4]["list"]["rows"][2]["is_kept"] = false.into();
+    form.confirm(&page, &[(PAPER, "5"), ("Pen", "119.85")]);
+    page.finish();
+
+    let items = project.lines("out.jsonl").remove(0)["items"].take();
+    assert_eq!(json!([items[0]["amount"], items[0]["note"], items[2]["note"]]), json!([5.0, PAPER, "Office chair"]));
+    assert_eq!(items[3], json!({"name": "Pen", "quantity": 1, "amount": 119.85}));
+}
+
+#[test]
+fn a_count_stays_a_number_in_a_workbook_with_additions() {
+    let project = label("out.xlsx");
+    save_parts(&project, &[("docProps/app.xml", "<Properties/>".to_owned())]);
+    let mut reading = project.lines("a.jsonl").remove(0);
+    reading["items"].as_array_mut().unwrap().pop();
+    fs::write(project.at("short.jsonl"), reading.to_string()).unwrap();
+    project.output_of(&format!("{LABEL} --voter short.jsonl --to out.xlsx --continue"));
+    let documents = read_part(&project, "xl/worksheets/sheet1.xml");
+    assert!(documents.contains(r#""><v>3</v></c>"#) && !documents.contains(">3</t>"), "{documents}");
+}
+
+#[test]
+fn the_grid_opens_on_the_value_that_most_documents_have() {
+    let project = project();
+    let first = project.read("a.jsonl");
+    let second = first.replace("0142", "0143");
+    fs::copy(repository().join("tests/fixtures/555f7270/workbook/invoices/0143.pdf"), project.at("invoices/0143.pdf"))
+        .unwrap();
+    fs::write(project.at("a.jsonl"), first + &second).unwrap();
+    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.csv"));
+    let grid = Page::open(&project, "out.csv").post(json!({"action": "grid", "group": null, "page": 0}));
+    assert_eq!(grid["tiles"].as_array().unwrap().len(), 2, "{grid}");
+}
+
+#[test]
+fn notes_inside_json_outlast_new_labels() {
+    let project = label("out.jsonl");
+    let mut line = project.lines("out.jsonl").remove(0);
+    line["vendor"]["note"] = "new".into();
+    line["items"][2]["note"] = "broken".into();
+    fs::write(project.at("out.jsonl"), line.to_string()).unwrap();
+    project.output_of(&format!("{LABEL} --voter a.jsonl --to out.jsonl --continue"));
+    let line = project.lines("out.jsonl").remove(0);
+    let notes = json!([line["vendor"]["note"], line["items"][1]["note"], line["items"][2]["note"]]);
+    assert_eq!((notes, list_amounts(&line)[1]), (json!(["new", null, "broken"]), 163.4));
 }

@@ -233,3 +233,38 @@ fn an_edit_of_a_line_without_a_revision_is_a_conflict_that_undo_leaves_alone() {
         assert_eq!(project.decided("export.csv"), ["0=teal"]);
     }
 }
+
+#[test]
+fn an_ok_in_a_review_sheet_that_meets_a_later_label_is_only_a_conflict() {
+    let project = Project::shop(1);
+    project.output_of(&format!("{LABEL} --to out.csv"));
+    project.output_of("review out.csv --csv sheet.csv");
+    Page::open(&project, "out.csv").pick("0.png", "teal").finish();
+    project.resave("sheet.csv", |line| drop(line.insert("answer".into(), "ok".into())));
+    let said = project.output_of("review out.csv --csv sheet.csv");
+    assert!(said.contains("has a conflict") && !said.contains("is an answer here"), "{said}");
+}
+
+#[test]
+fn an_output_votes_as_it_was_written_whatever_a_program_has_rewritten() {
+    let project = Project::shop(4);
+    project.vote(&["00142", "00143", "00144", "00145"]);
+    project.output_of(&format!("{LABEL} --to out.csv"));
+    for (photo, label) in ["142", "143", "teal", "new: 145"].into_iter().enumerate() {
+        project.edit("out.csv", photo, label);
+    }
+    let said = project.output_of("label photos --question Which? --voter out.csv --to again.csv");
+    assert!(said.contains("2 labels that a spreadsheet seems to have rewritten"), "{said}");
+    assert_eq!(Vec::from_iter(project.cells("again.csv", "label").into_values()), ["00142", "00143", "teal", "145"]);
+}
+
+#[test]
+fn an_edit_in_the_copy_of_a_line_outlasts_an_update() {
+    let project = Project::shop(3);
+    project.output_of(&format!("{LABEL} --to out.csv"));
+    let written = project.read("out.csv");
+    let copy = written.lines().nth(1).unwrap().replacen(",red,", ",teal,", 1);
+    project.put("out.csv", &format!("{written}{copy}\n"));
+    Page::open(&project, "out.csv").pick("1.png", "plum").finish();
+    assert_eq!(project.decided("out.csv"), ["0=teal", "1=plum"]);
+}

@@ -279,8 +279,9 @@ impl SheetImport {
                 self.remark(ImportRemark::Ambiguous, line);
                 return Ok(());
             }
-            if let Some(label) = self.merge_label(row, KnownLabel { place: Place::Sheet, ..label }) {
-                self.accept_label(row, cell, label);
+            if let Some(merged) = self.merge_label(row, KnownLabel { place: Place::Sheet, ..label.clone() }) {
+                self.remark_on_answer(row, cell, &label);
+                self.new_labels.push(merged);
             }
         } else if !is_blank {
             // The cell holds a word for a missing label.
@@ -313,14 +314,13 @@ impl SheetImport {
         Some(KnownLabel { shown, ..merged })
     }
 
-    fn accept_label(&mut self, row: &MatchedLine, cell: &str, label: KnownLabel) {
+    fn remark_on_answer(&mut self, row: &MatchedLine, cell: &str, label: &KnownLabel) {
         if row.line.answer.is_empty() {
             self.remark(ImportRemark::TakenFromPseudoLabel, row.line);
         } else if normalize_keyword(cell) == CONFIRMATIONS[0] && label.answer != label.shown {
             self.remark(ImportRemark::ChangedToOk, row.line);
         }
-        self.respellings.observe(&row.state.inputs, row.record, cell, &label);
-        self.new_labels.push(label);
+        self.respellings.observe(&row.state.inputs, row.record, cell, label);
     }
 
     /// Refuses a sheet that has the listed answer `ok` throughout, whatever the rows showed. It was most likely meant
