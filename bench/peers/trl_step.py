@@ -17,7 +17,7 @@ PROMPTS, SAMPLES, TOKENS = 16, 8, 32
 def ours(workers, beta, scratch):
     # Every group is trained on, as there. Prefixes are shared as by default; the preset alone does not.
     settings = f"""run.dir={scratch}/run run.steps=20 eval.enabled=false view.count=1 vote.band_low=0 vote.tie=first objective.skip_flat_groups=false objective.beta={beta}
-        learner.share_prefixes=true optim.learning_rate=1e-6 rollout.temperature=1 rollout.prompts_per_step={PROMPTS} rollout.group_size={SAMPLES} rollout.max_new_tokens={TOKENS}"""
+        optim.learning_rate=1e-6 rollout.temperature=1 rollout.prompts_per_step={PROMPTS} rollout.group_size={SAMPLES} rollout.max_new_tokens={TOKENS}"""
     line = ["target/release/coordinator", "--preset", "digits-grpo", "--workers", str(workers), *(word for s in settings.split() for word in ("--set", s))]
     subprocess.run(line, check=True, capture_output=True)
     return median(json.loads(step)["step_seconds"] for step in Path(scratch, "run/timing.jsonl").read_text().splitlines()[1:])

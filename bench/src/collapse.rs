@@ -9,7 +9,7 @@ use quorum_core::RunConfig;
 use quorum_core::health::rollback::Rollbacks;
 use quorum_core::health::{Point, Probe, Sentinel};
 use quorum_store::ledger::{History, Ledger, Recovery, recover, supervised_per_step};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use quorum_preflight::prepare::labelled_run::under_review;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::journal::write_lines;
 use quorum_store::rundir::{CONFIG, LEDGER};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::interval::{SCORE, interval};
 use quorum_votes::known::{KnownLabel, Review};

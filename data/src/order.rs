@@ -22,8 +22,6 @@ pub struct RowOrder {
     pub per_step: usize,
     /// The number of usable rows.
     pub n: usize,
-    /// As `rollout.repeats`.
-    pub repeats: bool,
 }
 
 impl RowOrder {
@@ -32,15 +30,14 @@ impl RowOrder {
             seed: config.data.shuffle.then_some(config.run.seed),
             per_step: config.rollout.prompts_per_step as usize,
             n,
-            repeats: config.rollout.repeats,
         }
     }
 
     /// Returns the indices of a step's rows. Steps are counted from 0.
     ///
     /// A step can span the end of one epoch and the start of the next, and could then get a row twice. That row would
-    /// get the same responses twice, so unless `repeats` is set, its second occurrence is swapped with a later row of
-    /// the same epoch. A step of more than `n` rows always has repeats.
+    /// get the same responses twice, so its second occurrence is swapped with a later row of the same epoch.
+    /// A step of more than `n` rows always has repeats.
     pub fn list_step(&self, step: u64) -> Vec<usize> {
         let start = u128::from(step) * self.per_step as u128;
         self.list_positions(start..start + self.per_step as u128)
@@ -70,12 +67,12 @@ impl RowOrder {
 
     /// Returns the rows at these positions of the endless sequence.
     fn list_positions(&self, positions: Range<u128>) -> Vec<usize> {
-        let Self { per_step, n, repeats, .. } = *self;
+        let Self { per_step, n, .. } = *self;
         if n == 0 {
             return Vec::new();
         }
         let Some(seed) = self.seed else { return positions.map(|position| (position % n as u128) as usize).collect() };
-        let epochs = Epochs { seed, per_step, n, avoids_repeats: !repeats && per_step <= n };
+        let epochs = Epochs { seed, per_step, n };
         let mut current: Option<(u64, Vec<usize>)> = None;
         let mut out = Vec::new();
         for position in positions {
@@ -95,15 +92,13 @@ struct Epochs {
     seed: u64,
     per_step: usize,
     n: usize,
-    /// Whether rows are swapped so that no step has one twice.
-    avoids_repeats: bool,
 }
 
 impl Epochs {
     /// Returns an epoch's rows in their final order. The swaps depend on the end of the previous epoch, which may have
     /// had swaps too, so this works forwards from an epoch whose end is known.
     fn list_rows(&self, epoch: u64) -> Vec<usize> {
-        if !self.avoids_repeats {
+        if self.per_step > self.n {
             return order(self.seed, epoch, self.n);
         }
         let first = self.find_epoch_with_known_end(epoch);
@@ -152,8 +147,8 @@ fn swap_out_repeats(rows: &mut [usize], unwanted: &HashSet<usize>, head: usize) 
 mod tests {
     use super::*;
 
-    fn shuffled(seed: u64, per_step: usize, n: usize, repeats: bool) -> RowOrder {
-        RowOrder { seed: Some(seed), per_step, n, repeats }
+    fn shuffled(seed: u64, per_step: usize, n: usize) -> RowOrder {
+        RowOrder { seed: Some(seed), per_step, n }
     }
 
     #[test]
@@ -169,15 +164,14 @@ mod tests {
         for (n, per_step) in [(10, 4), (7, 5), (9, 9), (23, 8), (5, 3)] {
             for seed in 0..20 {
                 let steps = (n * per_step) as u64;
-                let walked: Vec<usize> =
-                    (0..steps).flat_map(|s| shuffled(seed, per_step, n, false).list_step(s)).collect();
+                let walked: Vec<usize> = (0..steps).flat_map(|s| shuffled(seed, per_step, n).list_step(s)).collect();
                 assert_eq!(walked.len(), steps as usize * per_step);
                 for chunk in walked.chunks(n) {
                     let mut sorted = chunk.to_vec();
                     sorted.sort_unstable();
                     assert_eq!(sorted, (0..n).collect::<Vec<_>>(), "{n} records, {per_step} a step");
                 }
-                assert_eq!(shuffled(seed, per_step, n, false).list_steps(0..steps), walked);
+                assert_eq!(shuffled(seed, per_step, n).list_steps(0..steps), walked);
                 for step in walked.chunks(per_step) {
                     let distinct: HashSet<&usize> = step.iter().collect();
                     assert_eq!(distinct.len(), per_step, "{n} records, {per_step} a step: {step:?}");
@@ -190,25 +184,28 @@ mod tests {
 
     #[test]
     fn further_prompts_are_the_next_ones_and_no_others() {
-        let own = |step| shuffled(5, 4, 23, false).list_step(step);
-        assert_eq!(shuffled(5, 4, 23, false).list_after_step(1, 3), own(2)[..3], "inside an epoch nothing repeats");
+        let own = |step| shuffled(5, 4, 23).list_step(step);
+        assert_eq!(shuffled(5, 4, 23).list_after_step(1, 3), own(2)[..3], "inside an epoch nothing repeats");
         for step in 0..30 {
             for count in [0, 1, 4, 19, 40] {
-                let further = shuffled(5, 4, 23, false).list_after_step(step, count);
+                let further = shuffled(5, 4, 23).list_after_step(step, count);
                 let all: HashSet<usize> = own(step).into_iter().chain(further.iter().copied()).collect();
                 assert_eq!((further.len(), all.len()), (count.min(19), 4 + count.min(19)), "step {step}");
             }
         }
-        assert!(shuffled(5, 0, 23, false).list_after_step(0, 3).is_empty());
-        assert!(shuffled(5, 4, 0, false).list_after_step(0, 3).is_empty());
+        assert!(shuffled(5, 0, 23).list_after_step(0, 3).is_empty());
+        assert!(shuffled(5, 4, 0).list_after_step(0, 3).is_empty());
     }
 
     #[test]
     fn only_what_would_repeat_is_moved() {
         let n = 8000;
         let per_step = 128;
-        let drawn = |seed, step| shuffled(seed, per_step, n, true).list_step(step);
-        let walked = |seed, step| shuffled(seed, per_step, n, false).list_step(step);
+        let drawn = |seed, step: u64| {
+            let epochs = [order(seed, 0, n), order(seed, 1, n)].concat();
+            epochs[step as usize * per_step..][..per_step].to_vec()
+        };
+        let walked = |seed, step| shuffled(seed, per_step, n).list_step(step);
         // Computed in Python (tests/golden/counter_rng.py): in the step between two epochs, seed 1 repeats nothing,
         // seed 3 two records, seed 5 one.
         assert_eq!(walked(1, 62), drawn(1, 62));
@@ -226,9 +223,8 @@ mod tests {
 
     #[test]
     fn a_step_may_be_longer_than_the_data() {
-        assert_eq!(shuffled(1, 7, 3, false).list_step(0).len(), 7);
-        assert!(shuffled(1, 7, 0, false).list_step(0).is_empty());
-        assert_eq!(shuffled(1, 2, 3, false).list_step(u64::MAX).len(), 2);
-        assert_eq!(shuffled(1, 2, 3, true).list_step(3), [order(1, 2, 3)[0], order(1, 2, 3)[1]]);
+        assert_eq!(shuffled(1, 7, 3).list_step(0).len(), 7);
+        assert!(shuffled(1, 7, 0).list_step(0).is_empty());
+        assert_eq!(shuffled(1, 2, 3).list_step(u64::MAX).len(), 2);
     }
 }

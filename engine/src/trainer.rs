@@ -67,15 +67,13 @@ pub struct TrainerSettings {
     pub reduction: Reduction,
     /// Whether to keep only each block's input for the backward pass, and compute the rest again.
     pub checkpointing: bool,
-    /// Whether the common beginnings of a pack's completions are computed once. The gradient's last bits depend on it.
-    pub shares_prefixes: bool,
 }
 
 impl TrainerSettings {
     /// For a learner of one rank.
     pub fn new(lanes: usize, optim: AdamW) -> Self {
         let share = Share::all(lanes);
-        Self { optim, share, reduction: Reduction::Fast, checkpointing: false, shares_prefixes: true }
+        Self { optim, share, reduction: Reduction::Fast, checkpointing: false }
     }
 }
 

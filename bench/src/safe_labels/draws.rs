@@ -6,7 +6,7 @@ use quorum_core::{RunConfig, TaskKind};
 use quorum_preflight::prepare::labelled_run::under_review;
 use quorum_store::ledger::Ledger;
 use quorum_store::rundir::{CONFIG, LEDGER};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::teacher_answer::{Ballot, TeacherAnswer};
 use std::collections::HashMap;

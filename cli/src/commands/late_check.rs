@@ -17,8 +17,9 @@ use quorum_core::{RunConfig, TaskKind};
 use quorum_data::{Dataset, Record};
 use quorum_preflight::prepare::training_data;
 use quorum_store::ledger::History;
-use quorum_store::opening::{may_have_the_same_rows, open_accepted_rows};
+use quorum_store::opening::open_accepted_rows;
 use quorum_store::rundir::late_checks;
+use quorum_store::viewing::may_have_the_same_rows;
 use quorum_votes::inputs::{Model, RunInputs};
 use std::path::Path;
 

@@ -14,7 +14,7 @@ use quorum_core::config;
 use quorum_preflight::plan::choose::Scope;
 use quorum_preflight::plan::gpus::Gpus;
 use quorum_store::rundir::{CONFIG, LEDGER};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::path::{Path, PathBuf};
 
 /// The options by which a user says where a resumed run is to compute.

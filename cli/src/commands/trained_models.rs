@@ -17,7 +17,7 @@ use quorum_hub::Part;
 use quorum_preflight::prepare::decisions::read_key;
 use quorum_preflight::prepare::with_resolved_paths;
 use quorum_store::rundir::{RunDir, START_MODEL};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::overlap::EARLIER_TRAINING;
 use quorum_votes::reward_code::RewardCode;
 use std::fs;

@@ -13,9 +13,9 @@ use quorum_core::reward::RewardSource;
 use quorum_preflight::prepare::row_texts::{OPEN_COLUMNS, ROW_OPTIONS, ROW_PREFILL, ROW_SYSTEM, RowTextKeys};
 use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, recover, supervised_per_step};
-use quorum_store::opening::open_for_viewing;
 use quorum_store::record::skipped::{self, Skipped};
 use quorum_store::rundir::late_checks;
+use quorum_store::viewing::open_for_viewing;
 use quorum_votes::teacher_answer::TeacherAnswer;
 use std::path::Path;
 

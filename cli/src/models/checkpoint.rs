@@ -10,7 +10,7 @@ use quorum_store::findings::Findings;
 use quorum_store::ledger::{CheckpointRow, History, Recovery, recover, supervised_per_step};
 use quorum_store::rundir::checkpoints::{ADAPTER, MODEL, SHARDS};
 use quorum_store::rundir::list_saved_steps;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::evaluate::BestStep;
 use std::path::{Path, PathBuf};
 

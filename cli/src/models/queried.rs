@@ -12,7 +12,7 @@ use quorum_core::config::{DataSection, Precision, exported, preset};
 use quorum_output::Inputs;
 use quorum_preflight::prepare::{RunRequest, configuration, with_resolved_paths};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir, follow_start_model};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::path::{Path, PathBuf};
 
 pub(crate) struct QueriedModel {

@@ -2,8 +2,8 @@
 
 use quorum_coordinator::web::Source;
 use quorum_store::ledger::{History, Recovery, recover, supervised_per_step};
-use quorum_store::opening::{ViewedRun, open_for_viewing};
 use quorum_store::rundir::LEDGER;
+use quorum_store::viewing::{ViewedRun, open_for_viewing};
 use quorum_votes::evaluate::metrics_by_version;
 use quorum_votes::inputs::RunInputs;
 use std::path::Path;

@@ -6,7 +6,7 @@ use quorum_coordinator::run::Handle;
 use quorum_core::config::RunConfig;
 use quorum_preflight::prepare::{Prepared, RunRequest, configuration};
 use quorum_store::rundir::RunDir;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::path::PathBuf;
 
 /// Exit status of a run halted by its sentinel. `quorum probe` uses the same status for hopeless training.

@@ -5,7 +5,7 @@ use quorum_core::RunConfig;
 use quorum_preflight::prepare::labelled_run::Reopened;
 use quorum_store::ledger::{History, Ledger};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir, follow_start_model};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::path::{Path, PathBuf};
 
 pub(crate) fn is_run(dir: &Path) -> bool {

@@ -5,7 +5,7 @@ use anyhow::Context;
 use quorum_cluster::logging::notify;
 use quorum_core::text::count;
 use quorum_data::Record;
-use quorum_store::opening::open_for_viewing;
+use quorum_store::viewing::open_for_viewing;
 use quorum_votes::overlap::{EARLIER_TRAINING, TrainedRows};
 use std::collections::HashSet;
 use std::path::Path;

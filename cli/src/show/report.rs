@@ -9,7 +9,7 @@ use quorum_store::findings::Findings;
 use quorum_store::findings::answers::ChangeSummary;
 use quorum_store::ledger::{Contradiction, History, recover};
 use quorum_store::record::skipped::SkippedReport;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::evaluate::{BestStep, EvalMetrics, Gains};
 use quorum_votes::forgetting::Forgetting;
 use quorum_votes::known::Summary;

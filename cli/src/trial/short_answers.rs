@@ -9,7 +9,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::config::{self, RunConfig, SHORT_ANSWERS, exported};
 use quorum_data::Dataset;
 use quorum_preflight::prepare::decisions::read_key;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::sample_only::SampleOnly;
 
 const ROWS: usize = 8;

@@ -9,7 +9,7 @@ use quorum_core::{Task, TaskKind};
 use quorum_preflight::prepare::{Prepared, RunRequest};
 use quorum_store::ledger::Write;
 use quorum_store::rundir::{REPORT, RunDir};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::PathBuf;
 use std::time::Instant;

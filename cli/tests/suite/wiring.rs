@@ -216,7 +216,7 @@ fn a_vote_that_does_not_follow_from_the_texts_is_refused() {
 fn no_prompt_comes_twice_in_a_step() {
     // Ten questions, four a step: every other step straddles two epochs.
     for seed in 0..8 {
-        let (_dir, m) = make_inputs(&[&format!("run.seed={seed}"), "rollout.repeats=false"]);
+        let (_dir, m) = make_inputs(&[&format!("run.seed={seed}")]);
         for step in 0..5 {
             let row = |prompt_index| m.record(Task { step, slot: prompt_index, ..FIRST }).unwrap().row;
             let mut rows: Vec<u64> = (0..4).map(row).collect();

@@ -9,4 +9,6 @@ pub mod mirror;
 pub mod opening;
 pub mod record;
 pub mod rundir;
+pub mod settings;
 pub mod upgrade;
+pub mod viewing;

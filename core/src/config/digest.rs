@@ -29,7 +29,6 @@ pub fn keep_decisive_settings(config: &RunConfig) -> RunConfig {
     c.data.test = String::new();
     c.data.image_root = String::new();
     // Covered by the content hash of the data.
-    c.data.answer_lists = false;
     c.data.render_on_demand = false;
     c.data.max_skipped = 1.0;
     c.eval.rewards = c.validates_by_function();

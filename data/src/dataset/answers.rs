@@ -4,15 +4,13 @@
 //!
 //! - An option's letter, text or position: The letter. If a number could be text or position, the other rows decide;
 //!   `data.answer_form` = `letter` (text), `index` or `index_from_one` overrides them.
-//! - `["eggplant", "aubergine"]`: Accepted answers, which remain separate in a vote. `data.answer_lists=false` turns
-//!   this off.
+//! - `["eggplant", "aubergine"]`: Accepted answers, which remain separate in a vote.
 //! - `[4, 8, 14, 18]`: One answer.
 //! - `<answer>3</answer>`, `\boxed{3}`, `#### 3`: `3`.
 //! - A `ClassLabel`: Its name; -1 is no label.
 //! - `12,5` in a file with semicolons: `12.5`.
 
-use super::OpenOptions;
-use super::cells::{Cell, wrong};
+use super::cells::Cell;
 use super::chat::{answered, is_turn};
 use super::name::folded;
 use super::notes::Note;
@@ -29,19 +27,18 @@ pub(super) struct Labels {
 }
 
 /// The items of a list, in order and with repeats, or else the cell's one answer.
-pub(super) fn accepted(column: &str, cell: &Cell, options: &OpenOptions) -> Result<Vec<String>, Fault> {
-    let plain = simplified(column, cell, options.answer_lists);
+pub(super) fn accepted(column: &str, cell: &Cell) -> Result<Vec<String>, Fault> {
+    let plain = simplified(column, cell);
     match plain.as_ref().unwrap_or(cell) {
-        Cell::List(list) if list.len() > 1 && list.iter().all(Cell::is_scalar) => match options.answer_lists {
-            true => list.iter().filter_map(|item| item.text(column).transpose()).collect(),
-            false => Err(wrong(column, "holds a list; set data.answer_lists = true to accept any of its items")),
-        },
+        Cell::List(list) if list.len() > 1 && list.iter().all(Cell::is_scalar) => {
+            list.iter().filter_map(|item| item.text(column).transpose()).collect()
+        }
         one => Ok(answered(column, one)?.into_iter().collect()),
     }
 }
 
 /// The cell as one answer or a flat list of answers, if it is stored in another way.
-fn simplified(column: &str, cell: &Cell, lists: bool) -> Option<Cell> {
+fn simplified(column: &str, cell: &Cell) -> Option<Cell> {
     // As VQAv2 and SQuAD wrap them.
     fn inner(cell: &Cell) -> &Cell {
         cell.any(&["answer", "text"]).filter(|_| !is_turn(cell)).unwrap_or(cell)
@@ -55,7 +52,7 @@ fn simplified(column: &str, cell: &Cell, lists: bool) -> Option<Cell> {
         Cell::List(_) if items.is_empty() => text.is_none().then_some(Cell::Null),
         Cell::List(_) if items.iter().all(is_turn) => None,
         Cell::List(_) if items.iter().all(Cell::is_scalar) && (!are_numbers || folded(column).ends_with("answers")) => {
-            (lists || text.is_none()).then_some(Cell::List(items))
+            Some(Cell::List(items))
         }
         // A box, a point or an interval is one answer. numpy writes it without commas.
         Cell::List(_) if text.is_none_or(|text| !text.contains(',')) && !(are_numbers && items.len() == 1) => {

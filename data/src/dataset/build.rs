@@ -249,7 +249,7 @@ impl Builder<'_> {
         let cell = self.row.column(column);
         let options = self.loader.options;
         let implied = &self.chosen.implied;
-        let accepted = answers::accepted(column, cell, options);
+        let accepted = answers::accepted(column, cell);
         let mut texts = if implied.label { accepted.unwrap_or_default() } else { accepted? };
         texts.retain(|text| !text.trim().is_empty());
         for text in &mut texts {

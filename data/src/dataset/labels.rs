@@ -166,7 +166,7 @@ fn read_table(path: &Path, options: &OpenOptions) -> Result<HashMap<Key, Labels>
     };
     let mut found: HashMap<Key, Labels> = HashMap::new();
     let mut add = |row: Cell| {
-        let texts = accepted(answer, row.column(answer), options).map_err(|fault| fault.reason)?;
+        let texts = accepted(answer, row.column(answer)).map_err(|fault| fault.reason)?;
         let labels = Labels { texts: texts.into_iter().map(read_label).collect(), typed: false };
         let key = match (row.column(number).as_str().and_then(|n| n.parse().ok()), row.column(id).as_str()) {
             _ if labels.texts.is_empty() => return Err(format!("no `{answer}`")),

@@ -35,8 +35,6 @@ pub struct OpenOptions {
     /// As `data.all_turns`, but off unless the data is opened for SFT.
     pub all_turns: bool,
     pub answer_form: AnswerForm,
-    /// As `data.answer_lists`.
-    pub answer_lists: bool,
     /// Where image paths start, and what they may not leave; `None` = the directory of the data.
     pub image_root: Option<PathBuf>,
     pub limits: Limits,
@@ -109,7 +107,6 @@ impl From<&DataSection> for OpenOptions {
             add_columns: section.add_columns,
             all_turns: false,
             answer_form: section.answer_form,
-            answer_lists: section.answer_lists,
             image_root: (!section.image_root.is_empty()).then(|| PathBuf::from(&section.image_root)),
             limits: Limits::from(section),
             max_record_bytes: section.max_record_bytes,

@@ -91,10 +91,6 @@ fn json_labels_may_be_lists() {
     assert_eq!(answers(&data), [melons(), Some("plum".into())]);
     data.attach_labels(&dir.path().join("labels.jsonl")).unwrap();
     assert_eq!(answers(&data), [melons(), melons()]);
-
-    let data = Dataset::open(&path, &OpenOptions { answer_lists: false, ..OpenOptions::default() }).unwrap();
-    assert_eq!(answers(&data), [Some("plum".into())]);
-    assert!(data.skipped_rows()[0].reason.contains("data.answer_lists"));
 }
 
 #[test]

@@ -87,11 +87,7 @@ impl CpuTrainer {
         let w = panels.weights(weights);
         let rope = engine.pool.rope.cover(&engine.plan, last);
         let lanes: Vec<Mutex<&mut Buffer>> = self.lanes.iter_mut().map(Mutex::new).collect();
-        let sharing = match questions {
-            _ if !self.settings.shares_prefixes => Sharing::Prompt,
-            Some(_) => Sharing::Images,
-            None => Sharing::Stems,
-        };
+        let sharing = if questions.is_some() { Sharing::Images } else { Sharing::Stems };
         let checkpointing = self.settings.checkpointing;
         let done = side_by_side(engine.threads, busy_lanes, |lane| {
             let mut buffer = lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);

@@ -9,7 +9,7 @@ use quorum_data::{Limits, decode};
 use quorum_store::record::skipped;
 use quorum_store::rundir::reviewed::REVIEW;
 use quorum_store::rundir::{CONFIG, ENDPOINTS, LEDGER, LOCK, REPORT, ROWS};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Read;

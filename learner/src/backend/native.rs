@@ -66,7 +66,6 @@ impl<E: Engine> Native<E> {
             share: cx.group.share(),
             reduction: cx.config.learner.reduction,
             checkpointing: cx.config.train.checkpointing,
-            shares_prefixes: cx.config.learner.share_prefixes,
         });
         Self {
             engine,

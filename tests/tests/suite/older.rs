@@ -4,32 +4,20 @@ use quorum_tests::{Cluster, coordinator, copy_dir, repository};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(120);
-/// Of `tests/fixtures/run-0.1.0`: killed while step 6 of 12 was sampled.
-const SETTINGS: [&str; 5] = [
-    "train.lora.rank=1",
-    r#"train.lora.targets=["q_proj"]"#,
-    "eval.questions=3",
-    "rollout.prompts_per_step=4",
-    "run.steps=12",
-];
 
+/// The run was killed while step 6 of 12 was sampled, and has a checkpoint of step 4.
 #[test]
-fn a_run_of_version_0_1_0_ends_as_one_of_today() {
+fn a_run_of_version_0_1_0_ends_alike_with_any_number_of_workers() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let old = scratch.path().join("old");
-    let new = scratch.path().join("new");
-    copy_dir(&repository().join("tests/fixtures/run-0.1.0"), &old);
-    let digest = |report: serde_json::Value| report["weights_sha256"].as_str().map(str::to_owned);
     let data = "assets/data/validation.parquet";
-    let path_settings =
-        ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];
-    let mut command = coordinator(&["--workers", "1", "--progress", "plain", "--resume"]);
-    command.arg(&old).args(path_settings.iter().flat_map(|setting| ["--set", setting]));
-    let gone_on = digest(Cluster::spawn(&old, &mut command).finish(LIMIT));
-    let as_then = [&SETTINGS[..], &["learner.share_prefixes=false"]].concat();
-    assert!(gone_on.is_some());
-    assert!(gone_on == digest(Cluster::fresh(&new, 1, &as_then).finish(LIMIT)));
-    let shared = digest(Cluster::fresh(&scratch.path().join("shared"), 1, &SETTINGS).finish(LIMIT));
-    assert!(shared.is_some(), "learner.share_prefixes reaches the engine");
-    assert!(shared != gone_on, "learner.share_prefixes reaches the engine");
+    let paths = ["model.path=assets/model".to_owned(), format!("data.train={data}"), format!("data.test={data}")];
+    let [one, two] = ["1", "2"].map(|workers| {
+        let dir = scratch.path().join(workers);
+        copy_dir(&repository().join("tests/fixtures/run-0.1.0"), &dir);
+        let mut command = coordinator(&["--workers", workers, "--progress", "plain", "--resume"]);
+        command.arg(&dir).args(paths.iter().flat_map(|setting| ["--set", setting]));
+        Cluster::spawn(&dir, &mut command).finish(LIMIT)
+    });
+    assert_eq!(one["steps"], 12);
+    assert_eq!(one["weights_sha256"].as_str().unwrap(), two["weights_sha256"]);
 }

@@ -26,7 +26,7 @@ fn the_learner_sees_the_workers_orders_and_ends_alike_after_kills() {
     let data = format!("data.train={}", write_questions(scratch.path()).display());
     let model = format!("model.path={TINY_MODEL}");
     let plain = [&data, &model, "eval.enabled=false", "rollout.reward=random", "view.count=1"];
-    let rotating = [&plain[..], &[ROTATE, "learner.share_prefixes=true"]].concat();
+    let rotating = [&plain[..], &[ROTATE]].concat();
     let train = |name: &str, set: &[&str]| Cluster::fresh(&scratch.path().join(name), 1, set).finish(LIMIT);
 
     let whole = train("whole", &rotating);

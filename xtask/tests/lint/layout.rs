@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 
 /// The folders of the crates that have several, each using only those before it.
 const FOLDERS: [(&str, &[&str]); 4] = [
-    ("coordinator/store/src", &["ledger", "rundir", "record", "opening", "mirror", "findings"]),
+    (
+        "coordinator/store/src",
+        &["settings", "ledger", "rundir", "record", "opening", "upgrade", "viewing", "mirror", "findings"],
+    ),
     ("coordinator/src", &["authority", "weights", "launcher", "run", "web", "service", "trace"]),
     ("cli/preflight/src", &["prepare", "plan"]),
     (
@@ -24,8 +27,7 @@ const FOLDERS: [(&str, &[&str]); 4] = [
         ],
     ),
 ];
-/// What belongs to no layer. `upgrade` converts what each layer has stored, when that layer opens it.
-const UNLAYERED: [&str; 3] = ["lib.rs", "main.rs", "upgrade"];
+const UNLAYERED: [&str; 2] = ["lib.rs", "main.rs"];
 /// The folders that hold crates.
 const PARENTS: [&str; 5] = ["", "coordinator", "labelling", "cli", "engine"];
 /// Sizes are in characters without white space, so that packing code into fewer lines gains nothing.

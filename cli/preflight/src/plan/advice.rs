@@ -9,7 +9,7 @@ use quorum_core::pool::MIN_ROWS;
 use quorum_core::reward::RewardSource;
 use quorum_core::shell;
 use quorum_store::rundir::CONFIG;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::collections::HashMap;
 
 const DAY: f64 = 86_400.0;

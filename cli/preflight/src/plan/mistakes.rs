@@ -12,7 +12,7 @@ use quorum_core::config::{self, Examined, RunConfig};
 use quorum_hub::{self as hub, Backends, Part};
 use quorum_model::{Arithmetic, Checkpoint, ModelConfig};
 use quorum_store::mirror;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::path::Path;
 
 /// Bytes of weights sampled for non-finite values. A real run checks them all.

@@ -4,7 +4,7 @@ use super::request::RunRequest;
 use quorum_core::config::{self, DataSection, exported, sources};
 use quorum_data::template::Template;
 use quorum_data::{Dataset, ImageCheck, OpenOptions, without_images};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 
 /// The keys of a task, with the values of a model that has none.
 const TASK: [(&str, &str); 5] = [

@@ -7,7 +7,7 @@ use super::unusual;
 use quorum_cluster::foreign::printable;
 use quorum_core::config::{self, GroundTruth, RunConfig};
 use quorum_core::reward::{RewardFunction, RewardSource};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::sample_only::SampleOnly;
 

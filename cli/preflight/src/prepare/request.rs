@@ -11,7 +11,7 @@ use quorum_core::fusion::voter::endpoint;
 use quorum_core::reward::RewardFunction;
 use quorum_hub::{self as hub, bundled};
 use quorum_store::rundir::{CONFIG, RunDir, follow_start_model};
-use quorum_store::upgrade::{self, LOADER};
+use quorum_store::settings::{self, LOADER};
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -71,7 +71,7 @@ fn list_kept_settings(stored: &Path, request: &RunRequest) -> Vec<String> {
     let Ok(then) = LOADER.load_resolved(stored, &[]) else { return Vec::new() };
     let given = config::list_given_keys(request.config.as_deref(), &request.set);
     let now = LOADER.examine(request.config.as_deref(), &request.set).config;
-    upgrade::list_kept_settings(&then, &now, &given)
+    settings::list_kept_settings(&then, &now, &given)
 }
 
 /// Fills in the run directory and makes paths absolute. Hub names are unchanged.

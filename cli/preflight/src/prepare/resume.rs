@@ -11,7 +11,8 @@ use quorum_data::Dataset;
 use quorum_store::ledger::{History, Ledger, LedgerError, SAMPLE_ONLY};
 use quorum_store::opening::AcceptedData;
 use quorum_store::rundir::{CONFIG, LEDGER, RunDirError, replace};
-use quorum_store::upgrade::{self, LOADER};
+use quorum_store::settings::LOADER;
+use quorum_store::upgrade;
 use quorum_votes::inputs::RunInputs;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,9 +41,9 @@ impl Stored {
         Ok(Self { config: config::to_toml(config)?, ..self })
     }
 
-    /// `None` also if another release has read the data, which is then checked and hashed anew.
+    /// `None` also if other rules have read the data, which is then checked and hashed anew.
     pub(super) fn read_accepted_rows(&self, config: &RunConfig) -> Option<AcceptedData> {
-        if upgrade::is_of_earlier_release(&self.meta) {
+        if upgrade::has_other_data_rules(&self.meta) {
             return None;
         }
         AcceptedData::read(&self.path, &self.run_id, &config.data)
@@ -199,8 +200,7 @@ pub(super) fn refuse_unusable_settings(
 /// Fails with the relevant keys that differ.
 pub(crate) fn same_configuration(stored: &Stored, mut now: RunConfig) -> Result<RunConfig, PrepareError> {
     let mut then = LOADER.parse_resolved(&stored.config, "the ledger")?;
-    // A run keeps the form of its labels, and what it took from its chat template.
-    now.data.answer_lists &= then.data.answer_lists;
+    // A run keeps what it took from its chat template.
     now.vote.open_thought = then.vote.open_thought;
     // The start model's votes cannot be taken later.
     now.sentinel.drift &= then.sentinel.drift;

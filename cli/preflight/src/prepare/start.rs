@@ -13,7 +13,8 @@ use quorum_store::ledger::{History, Ledger, Recovery, SAMPLE_ONLY, Write, mended
 use quorum_store::opening::store_accepted_rows;
 use quorum_store::record::{skipped, tensorboard};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
-use quorum_store::upgrade::{self, LOADER};
+use quorum_store::settings::LOADER;
+use quorum_store::upgrade;
 use quorum_votes::evaluate::metrics_by_version;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::sample_only::SampleOnly;

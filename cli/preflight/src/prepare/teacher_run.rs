@@ -10,7 +10,7 @@ use quorum_core::task::TaskKind;
 use quorum_core::{RunConfig, Task, vote};
 use quorum_store::ledger::{History, Ledger, SAMPLE_ONLY, Write};
 use quorum_store::rundir::{CONFIG, LEDGER, RunDir};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::reward::{Due, answers, blanks, teacher_rewards};
 use quorum_votes::scores::{MAX_STORED_CHOICES, Scores};

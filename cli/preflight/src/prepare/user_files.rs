@@ -6,7 +6,7 @@ use quorum_core::config::RunConfig;
 use quorum_core::reward::RewardFunction;
 use quorum_core::shell;
 use quorum_store::ledger::{History, Write};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use quorum_votes::reward_code::RewardCode;
 use serde::{Deserialize, Serialize};

@@ -30,9 +30,6 @@ pub struct AskOptions {
     /// Step of the checkpoint, `last`, or `best` for the highest held-out accuracy. Default: the last good one.
     #[arg(long, value_name = "N", value_parser = crate::models::checkpoint::parse_step)]
     pub step: Option<u64>,
-    /// Accepted as for `eval`; one question keeps only one worker busy.
-    #[arg(long, value_name = "N", hide = true)]
-    pub workers: Option<u32>,
 }
 
 pub(crate) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> {
@@ -56,7 +53,7 @@ pub(crate) fn run(run: &RunOptions, options: &AskOptions) -> anyhow::Result<()> 
     config.data = write_question(&config.data, &question, &options.image, &scratch.0)?;
     let config = run.fetch_inputs(config, false)?;
     let (_, config) = queried.prepare_weights(config, &scratch.0)?;
-    let subruns = Subruns::new(run, options.workers);
+    let subruns = Subruns::new(run, None);
     let mut rows = generate_answers(&subruns, &config, 0, &scratch.0)?;
 
     let row = rows.pop().unwrap_or_default();

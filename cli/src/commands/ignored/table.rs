@@ -23,7 +23,7 @@ pub const MACHINE_KEYS: &str = "cluster. cache. learner.threads";
 /// They are plainly about training steps, so a command that reads other keys and trains nothing may ignore them.
 pub const TRAINING_KEYS: &str = "run. objective. optim. train. replay. checkpoint. sentinel. learner. forgetting. \
     judge. eval.enabled eval.every eval.loss teacher.every teacher.rate teacher.final_rate rollout.prompts_per_step \
-    rollout.max_lag rollout.partial rollout.refill rollout.train_size rollout.repeats rollout.blind_share \
+    rollout.max_lag rollout.partial rollout.refill rollout.train_size rollout.blind_share \
     rollout.overlong_buffer view.shift view.rotate view.scale view.contrast view.ramp_steps \
     view.crop view.fixed";
 

@@ -6,7 +6,7 @@ use quorum_cluster::logging::notify;
 use quorum_core::text::hanging;
 use quorum_output::print::show;
 use quorum_preflight::prepare::{RunRequest, configuration};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 
 pub(crate) fn run(options: &RunOptions, key_to_explain: Option<&str>, json: bool) -> anyhow::Result<()> {
     let width = terminal_width(&console::Term::stdout());

@@ -13,7 +13,8 @@ use quorum_preflight::prepare::decisions;
 use quorum_preflight::prepare::{RunRequest, configuration, resume};
 use quorum_store::ledger::{Ledger, Write};
 use quorum_store::rundir::{CONFIG, REPORT, RunDir};
-use quorum_store::upgrade::{self, LOADER};
+use quorum_store::settings::LOADER;
+use quorum_store::upgrade;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

@@ -12,7 +12,7 @@ use quorum_preflight::plan::gpus::Gpus;
 use quorum_preflight::plan::{Plan, Setting, in_short, plan, text};
 use quorum_preflight::prepare::decisions::list_settings;
 use quorum_preflight::prepare::{RunRequest, configuration};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::process::ExitCode;
 
 const BEFORE_TRIAL: &str = "the run will probably need far less time and memory: these figures assume the longest \

@@ -8,7 +8,7 @@ use anyhow::ensure;
 use quorum_cluster::gpus::{self, Card};
 use quorum_core::config::{self, Precision, RunConfig};
 use quorum_core::text::count;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 
 /// A card decodes the responses to at most this many prompts at once, unless the user says otherwise.
 const LARGEST_LEASE: u32 = 32;

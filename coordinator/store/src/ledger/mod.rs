@@ -6,6 +6,7 @@
 mod begin;
 mod browse;
 mod closing;
+mod conversion;
 pub mod moments;
 mod open;
 mod read;

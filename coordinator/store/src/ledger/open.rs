@@ -2,9 +2,9 @@
 
 use super::LedgerError;
 use super::begin::make;
+use super::conversion::{convert_tables, shadow_tables};
 use super::moments::reached;
 use super::schema::{beside, check, explain, is_shm_full};
-use crate::upgrade;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub(super) fn open(path: &Path) -> Result<Connection, LedgerError> {
     // In pages. Replies wait while a WAL checkpoint copies them.
     connection.pragma_update(None, "wal_autocheckpoint", 1000).map_err(wrap)?;
     reached();
-    upgrade::ledger::convert_tables(&mut connection).map_err(wrap)?;
+    convert_tables(&mut connection).map_err(wrap)?;
     Ok(connection)
 }
 
@@ -39,7 +39,7 @@ pub(super) fn reader(path: &Path) -> Result<Connection, LedgerError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let open = |target: &Path, flags| {
         let connection = Connection::open_with_flags(target, flags)?;
-        upgrade::ledger::shadow_tables(&connection)?;
+        shadow_tables(&connection)?;
         Ok(connection)
     };
     let shut = |e: &rusqlite::Error| {

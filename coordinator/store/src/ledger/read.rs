@@ -151,7 +151,7 @@ pub(super) fn history(c: &Connection) -> rusqlite::Result<History> {
         ..History::default()
     };
     count_groups(c, &mut history)?;
-    crate::upgrade::ledger::convert_history(&mut history);
+    super::conversion::convert_history(&mut history);
     Ok(history)
 }
 

@@ -1,7 +1,7 @@
 //! The ledger's schema, its validation, and the translation of SQLite errors.
 
 use super::LedgerError;
-use crate::upgrade::ledger::UNSEALED;
+use super::conversion::UNSEALED;
 use rusqlite::{Connection, ErrorCode};
 use std::fs::File;
 use std::io::Write as _;

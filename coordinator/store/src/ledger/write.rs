@@ -2,6 +2,7 @@
 
 use super::read::{CheckpointRow, STEP, StepRow, step_row};
 use super::seal::{GROUP, insert, int};
+use quorum_core::TaskKind;
 use rusqlite::types::ValueRef::{Blob, Integer, Text};
 use rusqlite::{OptionalExtension, Transaction, params};
 
@@ -28,6 +29,10 @@ pub enum Write {
     Forget {
         step: u64,
         slots: Vec<u32>,
+    },
+    /// Removes the answers and the pseudo-labels of the teacher of this version, so that it is asked again.
+    ForgetTeacher {
+        version: u64,
     },
     /// An answered evaluation question.
     Eval {
@@ -87,6 +92,10 @@ pub(super) fn apply(tx: &Transaction<'_>, write: &Write) -> rusqlite::Result<()>
             insert(tx, sql, &[&numbers[..], &texts, &[Blob(body_hash.as_bytes())]].concat(), &[Blob(body)])?;
         }
         Write::Forget { step, slots: indices } => drop(forget(tx, *step, indices)?),
+        Write::ForgetTeacher { version } => {
+            let sql = "DELETE FROM evals WHERE version = ?1 AND purpose IN (?2, ?3)";
+            tx.prepare_cached(sql)?.execute(params![int(*version), TaskKind::Teach.name(), super::POOLED])?;
+        }
         Write::Eval { version, purpose: kind, slot: index, row, outcome } => {
             let sql = "INSERT INTO evals (version, purpose, slot, row, outcome, hash) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
             let version = Integer(int(*version));

@@ -6,7 +6,7 @@ use super::{Bucket, LONGEST_COPY, MirrorError, claim};
 use crate::ledger::{CheckpointRow, Ledger, recover};
 use crate::rundir::reviewed::{JOURNAL, UNDONE};
 use crate::rundir::{RunDir, list_saved_steps};
-use crate::upgrade::LOADER;
+use crate::settings::LOADER;
 use quorum_core::metric;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

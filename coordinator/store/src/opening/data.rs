@@ -46,7 +46,7 @@ pub(crate) fn list_viewing_options(section: &DataSection) -> OpenOptions {
 }
 
 /// Unreadable labels do not prevent viewing.
-pub(super) fn attach_labels(data: &mut Dataset, section: &DataSection) {
+pub(crate) fn attach_labels(data: &mut Dataset, section: &DataSection) {
     if !section.train_labels.is_empty() {
         _ = data.attach_labels(Path::new(&section.train_labels));
     }

@@ -3,10 +3,8 @@
 mod accepted;
 mod data;
 mod error;
-mod viewing;
 
 pub use accepted::{AcceptedData, open_accepted_rows, store_accepted_rows};
-pub(crate) use data::list_viewing_options;
+pub(crate) use data::{attach_labels, list_viewing_options};
 pub use data::{open, open_checked, open_to_look, open_with_responses, open_within_memory};
 pub use error::PrepareError;
-pub use viewing::{ViewedRun, may_have_the_same_rows, open_for_viewing};

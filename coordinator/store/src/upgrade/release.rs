@@ -2,6 +2,7 @@
 
 use crate::ledger::{History, Write};
 use crate::rundir::LEDGER;
+use crate::settings::{LAST_DATA_RULES, read_data_rules};
 use quorum_core::RunConfig;
 use quorum_core::config::{self, sources};
 use std::collections::BTreeMap;
@@ -11,8 +12,6 @@ use std::time::{Duration, SystemTime};
 /// The ledger's key for the release that a run began or went on with. Releases up to 0.4.0 did not write it.
 const RELEASE: &str = "release";
 const THIS_RELEASE: &str = env!("CARGO_PKG_VERSION");
-/// The version of `data.rules` in 0.4.0.
-const LAST_DATA_RULES: i64 = 8;
 
 /// A run and its data that are restored from a copy get their times in any order, but within this span.
 const COPYING: Duration = Duration::from_secs(10);
@@ -42,21 +41,32 @@ pub fn is_of_earlier_release(meta: &BTreeMap<String, String>) -> bool {
     meta.get(RELEASE).is_none_or(|release| release != THIS_RELEASE)
 }
 
+/// A stored value of a key that no longer exists.
+fn read_retired_switch(meta: &BTreeMap<String, String>, key: &str) -> Option<bool> {
+    config::at(&meta.get("config")?.parse().ok()?, key)?.as_bool()
+}
+
+/// Whether the run's data was read by other rules than today's, so that the same files may give other rows.
+pub fn has_other_data_rules(meta: &BTreeMap<String, String>) -> bool {
+    let had_no_lists = read_retired_switch(meta, "data.answer_lists") == Some(false);
+    !meta.contains_key(RELEASE) || had_no_lists && is_of_earlier_release(meta)
+}
+
+/// Whether the run took its rows in another order than today's, or rounded its gradients differently.
+pub(super) fn has_other_training_rules(meta: &BTreeMap<String, String>) -> bool {
+    let is_before_0_5 = !meta.contains_key(RELEASE);
+    read_retired_switch(meta, "rollout.repeats").unwrap_or(is_before_0_5)
+        || !read_retired_switch(meta, "learner.share_prefixes").unwrap_or(!is_before_0_5)
+}
+
 /// Whether a run's labels are facts, which no new vote may change. Today's rules might choose others.
 pub fn has_fixed_labels(history: &History) -> bool {
     is_of_earlier_release(&history.meta)
 }
 
-/// The version of `data.rules` in a stored configuration.
-pub(super) fn read_data_rules(settings: &toml::Table) -> i64 {
-    let is_past_versions = config::at(settings, "data.render_on_demand").is_some();
-    let unnamed = if is_past_versions { LAST_DATA_RULES } else { 1 };
-    config::at(settings, "data.rules").and_then(toml::Value::as_integer).unwrap_or(unnamed)
-}
-
 /// What the times of files say about who changed a run's rows: the user, or a newer release.
 pub(super) struct FileTimes {
-    /// A file that was saved later has been changed by the user. `None` for a run of this release.
+    /// A file that was saved later has been changed by the user. `None` for a run with today's rules.
     deadline: Option<SystemTime>,
     /// Whether the run had other rules and has been copied elsewhere, which may have renewed all times.
     is_unknown: bool,
@@ -71,7 +81,7 @@ impl FileTimes {
         let leeway = if has_other_rules { COPYING } else { Duration::ZERO };
         // Every command that writes to the ledger renews its other times.
         let began = dir.join(LEDGER).metadata().and_then(|ledger| ledger.created().or_else(|_| ledger.modified()));
-        let written = began.ok().filter(|_| is_of_earlier_release(meta));
+        let written = began.ok().filter(|_| has_other_data_rules(meta));
         Self { deadline: written.map(|time| time + leeway), is_unknown: has_other_rules && has_moved }
     }
 

@@ -1,12 +1,13 @@
 //! Identifies the rows of a run of 0.1.0 or before, which stored only one digest of all its data.
 
+use super::PastRun;
 use super::release::may_be_same_question;
-use super::{LOADER, PastRun};
 use crate::ledger::ROW_KEYS;
 use crate::opening::{PrepareError, open_to_look};
 use crate::record::row_keys::{RowIndex, RowKey};
 use crate::rundir::journal::{read_lines, write_lines};
 use crate::rundir::{CONFIG, LEDGER, RunDirError, is_untouched, reviewed};
+use crate::settings::LOADER;
 use quorum_core::TaskKind;
 use quorum_data::template::Template;
 use quorum_data::{Dataset, Record, without_images};

@@ -1,11 +1,12 @@
 //! Shows and resumes a training run of an earlier release, whose data may read differently now.
 
-use super::release::{FileTimes, is_of_earlier_release, mark_release};
-use super::{LOADER, PastRun, match_labelled_rows};
+use super::release::{FileTimes, has_other_training_rules, is_of_earlier_release, mark_release};
+use super::{PastRun, match_labelled_rows};
 use crate::ledger::{Browser, History, Ledger, ROW_KEYS, Write};
 use crate::opening::PrepareError;
 use crate::record::row_keys::{RowIndex, RowKey};
 use crate::rundir::{LEDGER, RunDir};
+use crate::settings::LOADER;
 use quorum_core::config::sources;
 use quorum_core::text::count;
 use quorum_core::{Task, TaskKind, shell};
@@ -98,8 +99,8 @@ pub fn explains_other_digest(dir: &Path, meta: &BTreeMap<String, String>, inputs
 }
 
 /// Makes an unfinished run of an earlier release one of today's, and says so in `notes`. If the `hashes` of its data
-/// differ, it goes back to its newest checkpoint, because later steps cannot be repeated. Returns whether it was such a
-/// run.
+/// or its rules for training differ, it goes back to its newest checkpoint, because later steps cannot be repeated.
+/// Returns whether it was such a run.
 ///
 /// # Errors
 /// The ledger cannot be written, or the teacher's answers no longer fit their rows.
@@ -118,10 +119,10 @@ pub async fn adopt_unfinished_run(
         .to_owned();
     let mut writes = vec![mark_release()];
     let has_other_data = hashes.iter().any(|(key, hash)| history.meta.get(*key).is_some_and(|then| then != hash));
+    let checkpoint = history.checkpoints().first().map_or(0, |row| row.steps);
     // Earlier releases did not take the tokens of a response from the chat template.
     if has_other_data || inputs.config.learns_responses() {
         check_teacher_rows(dir.path(), &history, inputs)?;
-        let checkpoint = history.checkpoints().first().map_or(0, |row| row.steps);
         note += &format!("; its data reads differently now, so it returns to step {checkpoint}");
         writes.extend(forget_groups_since(checkpoint, &history, inputs));
         let facts = [
@@ -130,6 +131,11 @@ pub async fn adopt_unfinished_run(
             ("test_rows", inputs.questions().to_string()),
         ];
         writes.extend(hashes.iter().cloned().chain(facts).map(|(key, value)| Write::Meta { key, value }));
+    } else if has_other_training_rules(&history.meta) {
+        note += &format!("; its steps cannot be repeated, so it returns to step {checkpoint}");
+        writes.extend(forget_groups_since(checkpoint, &history, inputs));
+        // A later teacher's slots may be about other rows now. The first one's follow the first epoch.
+        writes.extend((checkpoint > 0).then_some(Write::ForgetTeacher { version: checkpoint }));
     }
     let (ledger, _) = Ledger::open(&dir.ledger())?;
     ledger.commit(writes).await?;

@@ -150,8 +150,6 @@ pub struct LearnerSection {
     /// Report groups in which worker and learner differ by more than this on a token's log-prob.
     /// Between `cpu` processes with the same instruction set, any difference stops the run.
     pub max_mismatch_nats: f32,
-    /// Compute the shared prefixes of a group's responses once, on `cpu` only. Faster, and changes only rounding.
-    pub share_prefixes: bool,
     /// What computes gradients.
     pub backend: LearnerBackend,
     /// Hash each version of the weights in pieces, so that a GPU can do it. Native backend only.
@@ -173,7 +171,6 @@ impl Default for LearnerSection {
             ranks: 1,
             reduction: Reduction::Fast,
             max_mismatch_nats: 1.0,
-            share_prefixes: true,
             backend: LearnerBackend::Native,
             hash_in_pieces: false,
         }

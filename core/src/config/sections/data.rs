@@ -103,9 +103,6 @@ pub struct DataSection {
     pub render_on_demand: bool,
     /// Which part of the answer column is the label.
     pub answer_form: AnswerForm,
-    /// Treat a list in the answer column as accepted answers, any of which is correct. false = skip records that list
-    /// several.
-    pub answer_lists: bool,
     /// Shuffle the rows in each epoch. With false, they come in the order of the data.
     pub shuffle: bool,
     /// A command refuses to start if over this share of the rows, and at least five, cannot be used; 1 = never.
@@ -189,7 +186,6 @@ impl Default for DataSection {
             max_pages: 100,
             render_on_demand: false,
             answer_form: AnswerForm::AsWritten,
-            answer_lists: true,
             shuffle: true,
             max_skipped: 0.2,
             image_root: String::new(),

@@ -88,8 +88,6 @@ pub struct RolloutSection {
     /// Share of prompts also asked with grey images, never for training.
     /// A `blind_agreement_ratio` near 1 means that the model ignores the images. See `objective.blind_weight`.
     pub blind_share: f32,
-    /// Allow a prompt twice in a step that spans two epochs.
-    pub repeats: bool,
 }
 
 impl Default for RolloutSection {
@@ -119,7 +117,6 @@ impl Default for RolloutSection {
             truncated: crate::vote::Truncated::AsVoted,
             overlong_buffer: 0,
             blind_share: 0.0,
-            repeats: false,
         }
     }
 }

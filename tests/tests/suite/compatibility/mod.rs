@@ -39,6 +39,11 @@ const CHANGED: &[&str] = &[
     "export --dtype default",
     ".sentinel.on_trip =",
     ".checkpoint.keep_best =",
+    ".rollout.repeats =",
+    ".data.answer_lists =",
+    ".learner.share_prefixes =",
+    "ask --workers",
+    "choice in_context",
 ];
 
 /// Fails with every released fact that no longer holds. New facts are fine.

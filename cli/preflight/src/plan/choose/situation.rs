@@ -7,7 +7,7 @@ use quorum_core::reward::RewardSource;
 use quorum_data::{Dataset, ImageCheck, OpenOptions};
 use quorum_hub::{self as hub, Part};
 use quorum_model::{Arithmetic, Checkpoint, ModelConfig};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::views::find_option_orders;
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -34,7 +34,7 @@ use quorum_preflight::prepare::{check_skipped, unlabelled_data};
 use quorum_store::ledger::History;
 use quorum_store::rundir::compared::COMPARE;
 use quorum_store::rundir::compared_answers::ComparedAnswers;
-use quorum_store::upgrade;
+use quorum_store::settings::choose_digest;
 use quorum_votes::inputs::{Model, RunInputs};
 use serde_json::json;
 use std::cell::Cell;
@@ -198,7 +198,7 @@ impl Sides {
         let root = std::path::absolute(self.run_dir.join(COMPARE))?;
         let name_questions =
             |settings: &str| digest_json(&json!([start_model, settings, self.data.shown_digest(), rows]));
-        let settings = upgrade::choose_digest(&eval_config, |settings| root.join(name_questions(settings)).exists());
+        let settings = choose_digest(&eval_config, |settings| root.join(name_questions(settings)).exists());
         let questions = name_questions(&settings);
         let asked = AskedQuestions::new(digest_json(&json!([start_model, settings])), &self.records);
         asked.save(&root.join(&questions))?;

@@ -12,7 +12,6 @@ use std::collections::{HashMap, HashSet};
 pub enum Mode {
     /// New questions, from an image with its question and any answer.
     #[default]
-    #[value(alias = "in_context")]
     InContext,
     /// New questions, from the image only.
     Direct,

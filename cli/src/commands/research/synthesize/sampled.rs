@@ -140,7 +140,6 @@ fn make_round_config(
     // The minimum group size is two.
     config.rollout.group_size = settings.samples.max(2);
     config.rollout.temperature = settings.temperature;
-    config.rollout.repeats = false;
     if let Some(max_tokens) = settings.max_tokens {
         config.rollout.max_new_tokens = max_tokens.min(config.rollout.max_new_tokens);
         // Families that reason before they answer would use up these few tokens.

@@ -4,7 +4,7 @@ use super::spec::{Data, EarlierStage, Method, TableSpec};
 use crate::commands::research::synthesize::SynthesizeOptions;
 use clap::Args;
 use quorum_core::config::{self, ConfigError, RunConfig};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use std::path::{Path, PathBuf};
 
 /// Data settings for the output of `synthesize`, whatever the layout of its source.

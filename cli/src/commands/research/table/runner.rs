@@ -14,7 +14,7 @@ use crate::runs::subrun::{Subruns, run_quietly};
 use anyhow::{Context, ensure};
 use quorum_core::config::exported;
 use quorum_store::rundir::{CONFIG, REPORT};
-use quorum_store::upgrade::{self, LOADER};
+use quorum_store::settings::{LOADER, choose_digest};
 use std::path::{Path, PathBuf};
 
 /// Runs the cells of a table, reusing every result that is already there.
@@ -155,7 +155,7 @@ fn answers_path(run: &Path, test: &Data) -> PathBuf {
 fn describe_settings(spec: &TableSpec, arguments: &[String], result: &Path) -> anyhow::Result<Vec<String>> {
     let describe = |digest: &str| format!("configuration {digest:.16}");
     let stored = std::fs::read_to_string(append_suffix(result, ".args")).unwrap_or_default();
-    let digest = upgrade::choose_digest(&resolve_config(spec, arguments)?, |digest| stored.contains(&describe(digest)));
+    let digest = choose_digest(&resolve_config(spec, arguments)?, |digest| stored.contains(&describe(digest)));
     Ok([arguments, &[describe(&digest)]].concat())
 }
 

@@ -22,7 +22,7 @@ use quorum_preflight::prepare::decisions::{Decision, find_refusal, list_settings
 use quorum_preflight::prepare::fit::lacking;
 use quorum_preflight::prepare::unusual::misplaced;
 use quorum_preflight::prepare::{RunRequest, configuration};
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::sample_only::SampleOnly;
 use setup::ProbeSetup;
 use std::path::Path;

@@ -115,7 +115,6 @@ fn make_probe_config(real: &RunConfig, data: &Path, dir: &Path, prompts: usize, 
 
     config.rollout.prompts_per_step = u32::try_from(prompts).unwrap_or(u32::MAX);
     config.data.shuffle = true;
-    config.rollout.repeats = false;
     config.rollout.refill = 0;
     config.rollout.blind_share = 0.0;
     config.objective.blind_weight = 1.0;

@@ -8,7 +8,7 @@ use quorum_preflight::plan::Model;
 use quorum_preflight::plan::advice::{Advice, Recommendation};
 use quorum_preflight::plan::time::{Job, runs_on_cpus};
 use quorum_preflight::prepare::RunRequest;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::PathBuf;
 

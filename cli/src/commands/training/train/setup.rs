@@ -19,7 +19,7 @@ use quorum_preflight::prepare::general::checks_at_end;
 use quorum_preflight::prepare::{Prepared, RunRequest, label_limit, prepare};
 use quorum_store::mirror::{self, Bucket};
 use quorum_store::rundir::CONFIG;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use quorum_votes::inputs::RunInputs;
 use std::path::Path;
 

@@ -12,7 +12,7 @@ use quorum_core::RunConfig;
 use quorum_core::reward::RewardSource;
 use quorum_core::text::count;
 use quorum_store::rundir::CONFIG;
-use quorum_store::upgrade::LOADER;
+use quorum_store::settings::LOADER;
 use rewards::Rescorer;
 use serde_json::json;
 use std::ops::Range;

@@ -20,7 +20,6 @@ pub(super) const YOUNGER: &[&[Younger]] = &[
     &[("data.max_pixels", "0")],
     &[("learner.ranks", "1"), ("learner.reduction", "'fast'")],
     &[("learner.max_mismatch_nats", "1.0")],
-    &[("learner.share_prefixes", "false")],
     &[
         ("cluster.relay_fanout", "4"),
         ("cluster.relay_seconds", "5.0"),
@@ -30,7 +29,6 @@ pub(super) const YOUNGER: &[&[Younger]] = &[
     &[("cluster.tls_revoked", "''"), ("cluster.calls_per_second", "5000")],
     &[("cluster.stall_seconds", "600.0"), ("cluster.preempt_seconds", "90.0")],
     &[("cluster.check_memory", "true")],
-    &[("rollout.repeats", "true")],
     &[("rollout.truncated", "'as_voted'")],
     &[("rollout.refill", "0")],
     &[("rollout.max_lag", "0")],
@@ -77,7 +75,6 @@ pub(super) const YOUNGER: &[&[Younger]] = &[
     &[("teacher.run", "''")],
     &[("teacher.rate", "1.0"), ("teacher.final_rate", "0.0")],
     &[("sentinel.on_trip", "'note'"), ("sentinel.patience", "5")],
-    &[("data.answer_lists", "false")],
     &[("data.tiles", "true")],
     &[("cache.dir", "''"), ("cache.max_mb", "4096")],
     &[("data.choices", "[]")],

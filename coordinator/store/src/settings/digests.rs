@@ -5,22 +5,44 @@ use quorum_core::config::{OnTrip, RunConfig, keep_decisive_settings};
 use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
 
-/// The versions of the rules that a digest of 0.4.0 or before may include. The first version is left out of it.
-#[derive(Clone, Copy)]
-struct RuleVersions {
-    data: u32,
-    vote: u32,
-    pool: u32,
+/// A key that no longer exists, with the values under which a release may have put it into a digest.
+struct DigestedKey {
+    section: &'static str,
+    name: &'static str,
+    /// The key that it followed.
+    neighbour: &'static str,
+    /// In JSON. With any other value, it was left out.
+    values: &'static [&'static str],
+}
+
+const DIGESTED: [DigestedKey; 5] = [
+    DigestedKey { section: "data", name: "rules", neighbour: "max_record_bytes", values: &["2"] },
+    DigestedKey { section: "vote", name: "rules", neighbour: "notation", values: &["2"] },
+    DigestedKey { section: "pool", name: "rules", neighbour: "keep", values: &["2", "3", "4", "5", "6"] },
+    DigestedKey { section: "rollout", name: "repeats", neighbour: "blind_share", values: &["false"] },
+    DigestedKey { section: "learner", name: "share_prefixes", neighbour: "max_mismatch_nats", values: &["true"] },
+];
+
+impl DigestedKey {
+    fn insert(&self, mut settings: Json, value: &str) -> Json {
+        if let Some(keys) = settings[self.section].as_object_mut() {
+            let before = keys.keys().take_while(|key| *key != self.neighbour).count();
+            keys.shift_insert(before + 1, self.name.to_owned(), value.parse().unwrap_or_default());
+        }
+        settings
+    }
 }
 
 /// The digest under which a result of these settings is stored: the first for which `is_used` holds, among those that
 /// any release gave them, or else the one for a new result.
 pub fn choose_digest(config: &RunConfig, is_used: impl Fn(&str) -> bool) -> String {
-    let settings = list_digested_settings(config);
-    let mut digests = Vec::new();
-    for (data, vote) in [(1, 1), (2, 2), (2, 1), (1, 2)] {
-        digests.extend((1..=6).map(|pool| hash_settings(settings.clone(), RuleVersions { data, vote, pool })));
+    let mut variants = vec![list_digested_settings(config)];
+    for key in &DIGESTED {
+        for settings in variants.clone() {
+            variants.extend(key.values.iter().map(|value| key.insert(settings.clone(), value)));
+        }
     }
+    let mut digests = Vec::from_iter(variants.into_iter().map(hash_settings));
     let chosen = digests.iter().position(|digest| is_used(digest)).unwrap_or(0);
     digests.swap_remove(chosen)
 }
@@ -38,18 +60,7 @@ fn list_digested_settings(config: &RunConfig) -> Json {
     serde_json::from_str(&text).unwrap_or_default()
 }
 
-fn hash_settings(mut settings: Json, versions: RuleVersions) -> String {
-    let places = [
-        ("data", "max_record_bytes", versions.data),
-        ("vote", "notation", versions.vote),
-        ("pool", "keep", versions.pool),
-    ];
-    for (section, neighbour, version) in places {
-        if let Some(keys) = settings[section].as_object_mut().filter(|_| version > 1) {
-            let before = keys.keys().take_while(|key| *key != neighbour).count();
-            keys.shift_insert(before + 1, "rules".to_owned(), version.into());
-        }
-    }
+fn hash_settings(mut settings: Json) -> String {
     for group in YOUNGER {
         if group.iter().all(|(key, legacy)| has_value(&settings, key, legacy)) {
             group.iter().for_each(|(key, _)| remove_key(&mut settings, key));
@@ -111,20 +122,20 @@ mod tests {
     #[test]
     fn settings_keep_the_digests_that_releases_gave_them() {
         for (settings, recorded) in [
-            ("model.path=M data.train=D learner.share_prefixes=false", "5b20479538ec8fd4"),
+            ("model.path=M data.train=D", "5b20479538ec8fd4"),
             (
                 "preset=digits-grpo optim.learning_rate=1e-6 objective.epsilon_high=0.28 optim.beta2=0.95 \
-                 vote.min_answered=0.3 learner.share_prefixes=false",
+                 vote.min_answered=0.3",
                 "af384674fc8b6ece",
             ),
             (
                 "preset=digits-grpo data.min_pixels=3136 data.max_pixels=262144 data.preset=geometry3k \
-                 train.lora.rank=16 learner.share_prefixes=false",
+                 train.lora.rank=16",
                 "35f3aeebf7ec7d5c",
             ),
             (
                 "preset=digits-grpo learner.ranks=2 learner.max_mismatch_nats=0.5 run.epochs=2.5 \
-                 run.mirror=s3://b/p learner.share_prefixes=false",
+                 run.mirror=s3://b/p",
                 "3c4d7fa304456ff7",
             ),
             ("preset=digits-grpo", "64703e13bdaf73f1"),

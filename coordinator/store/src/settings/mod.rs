@@ -1,11 +1,18 @@
 //! Loads configurations that any release has stored, or that a user wrote for one.
 
-use super::release::read_data_rules;
-use super::younger::list_legacy_values;
+mod digests;
+mod younger;
+
+pub use digests::choose_digest;
+
 use quorum_core::config::{self, ConfigError, Loader, RunConfig, SourceKind};
 use serde_json::Value as Json;
 use std::collections::BTreeSet;
 use toml::{Table, Value};
+use younger::list_legacy_values;
+
+/// The version of `data.rules` in 0.4.0.
+pub(crate) const LAST_DATA_RULES: i64 = 8;
 
 /// Loads every configuration that comes from a user or from a run directory.
 pub const LOADER: Loader = Loader { rewrite };
@@ -14,7 +21,7 @@ pub const LOADER: Loader = Loader { rewrite };
 struct Retired {
     section: &'static str,
     name: &'static str,
-    /// The value that asks for what Quorum always does now.
+    /// The value that asks for what Quorum always does now. 1 and 0 also stand for true and false.
     harmless: f64,
     upgrade_step: &'static str,
 }
@@ -22,7 +29,7 @@ struct Retired {
 const ONE_VERSION: &str = "Quorum has only its newest rules now, also for stored runs. Remove the setting, or install \
                            Quorum 0.4.0 to repeat an experiment under older rules";
 
-const RETIRED: [Retired; 4] = [
+const RETIRED: [Retired; 7] = [
     Retired { section: "data", name: "rules", harmless: 8.0, upgrade_step: ONE_VERSION },
     Retired { section: "vote", name: "rules", harmless: 2.0, upgrade_step: ONE_VERSION },
     Retired { section: "pool", name: "rules", harmless: 6.0, upgrade_step: ONE_VERSION },
@@ -31,6 +38,24 @@ const RETIRED: [Retired; 4] = [
         name: "anchor_share",
         harmless: 0.0,
         upgrade_step: "Remove the setting: sentinel.drift is on by default, and finds drift with fewer responses",
+    },
+    Retired {
+        section: "rollout",
+        name: "repeats",
+        harmless: 0.0,
+        upgrade_step: "Remove the setting: a step has a prompt twice only if it has more prompts than the data",
+    },
+    Retired {
+        section: "data",
+        name: "answer_lists",
+        harmless: 1.0,
+        upgrade_step: "Remove the setting: a list in the answer column always holds the accepted answers",
+    },
+    Retired {
+        section: "learner",
+        name: "share_prefixes",
+        harmless: 1.0,
+        upgrade_step: "Remove the setting: shared prefixes are always computed once, which changes only rounding",
     },
 ];
 
@@ -52,6 +77,13 @@ fn rewrite(settings: &mut Table, kind: SourceKind) -> Result<(), ConfigError> {
         add_younger_keys(settings);
     }
     if refusals.is_empty() { Ok(()) } else { Err(ConfigError::Invalid(refusals)) }
+}
+
+/// The version of `data.rules` in a stored configuration.
+pub(crate) fn read_data_rules(settings: &Table) -> i64 {
+    let is_past_versions = config::at(settings, "data.render_on_demand").is_some();
+    let unnamed = if is_past_versions { LAST_DATA_RULES } else { 1 };
+    config::at(settings, "data.rules").and_then(Value::as_integer).unwrap_or(unnamed)
 }
 
 /// Takes those formats out of a stored schema that its release did not follow, so that its labels still fit.
@@ -82,7 +114,7 @@ fn remove_formats(schema: &mut Json, formats: &[&str]) {
 }
 
 fn read_number(value: &Value) -> Option<f64> {
-    value.as_float().or_else(|| Some(value.as_integer()? as f64))
+    value.as_float().or(value.as_bool().map(f64::from)).or_else(|| Some(value.as_integer()? as f64))
 }
 
 /// Whether the settings have every key of the first release, as only a file that Quorum wrote does.
@@ -136,7 +168,7 @@ pub fn list_kept_settings(began_with: &RunConfig, now: &RunConfig, given: &BTree
 
 #[cfg(test)]
 mod tests {
-    use super::super::younger::YOUNGER;
+    use super::younger::YOUNGER;
     use super::*;
 
     fn load(setting: &str) -> Result<RunConfig, String> {
@@ -163,10 +195,14 @@ mod tests {
 
     #[test]
     fn a_retired_key_is_refused_unless_it_asks_for_what_is_done_anyway() {
-        for setting in ["data.rules=8", "vote.rules=2", "pool.rules=6", "rollout.anchor_share=0"] {
+        let harmless = "data.rules=8 vote.rules=2 pool.rules=6 rollout.anchor_share=0 rollout.repeats=false \
+                        data.answer_lists=true learner.share_prefixes=true";
+        for setting in harmless.split(' ') {
             assert_eq!(load(setting), load("preset=digits-mm-upt"), "{setting}");
         }
-        for setting in ["data.rules=7", "vote.rules=1", "pool.rules=2", "rollout.anchor_share=0.5"] {
+        let refused = "data.rules=7 vote.rules=1 pool.rules=2 rollout.anchor_share=0.5 rollout.repeats=true \
+                       data.answer_lists=false learner.share_prefixes=false";
+        for setting in refused.split(' ') {
             assert!(load(setting).unwrap_err().contains("Remove the setting"), "{setting}");
         }
     }

@@ -1,9 +1,7 @@
 //! Opens a run's questions for commands that only show them.
 
-use super::PrepareError;
-use super::accepted::open_accepted_rows;
-use super::data::{attach_labels, open_to_look};
 use crate::ledger::History;
+use crate::opening::{PrepareError, attach_labels, open_accepted_rows, open_to_look};
 use crate::rundir::ROWS;
 use crate::upgrade;
 use quorum_core::config::{self, RunConfig};

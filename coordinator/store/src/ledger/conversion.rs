@@ -1,10 +1,10 @@
 //! Brings a ledger of an earlier release, and its rows, to today's form.
 
-use crate::ledger::History;
+use super::History;
 use rusqlite::Connection;
 
 /// The schema before rows had hashes.
-pub(crate) const UNSEALED: i64 = 1;
+pub(super) const UNSEALED: i64 = 1;
 
 const ADD_HASHES: &str = "
 ALTER TABLE meta ADD COLUMN hash BLOB;
@@ -34,7 +34,7 @@ fn is_unsealed(connection: &Connection) -> rusqlite::Result<bool> {
 }
 
 /// Gives the file today's tables.
-pub(crate) fn convert_tables(connection: &mut Connection) -> rusqlite::Result<()> {
+pub(super) fn convert_tables(connection: &mut Connection) -> rusqlite::Result<()> {
     if !is_unsealed(connection)? {
         return Ok(());
     }
@@ -44,12 +44,12 @@ pub(crate) fn convert_tables(connection: &mut Connection) -> rusqlite::Result<()
 }
 
 /// Shows today's tables to this connection, and leaves the file as it is.
-pub(crate) fn shadow_tables(connection: &Connection) -> rusqlite::Result<()> {
+pub(super) fn shadow_tables(connection: &Connection) -> rusqlite::Result<()> {
     if is_unsealed(connection)? { connection.execute_batch(SHOW_HASHES) } else { Ok(()) }
 }
 
 /// Converts the rows that were read.
-pub(crate) fn convert_history(history: &mut History) {
+pub(super) fn convert_history(history: &mut History) {
     for step in &mut history.steps {
         count_from_one(&mut step.metrics, step.step);
         count_from_one(&mut step.timings, step.step);
