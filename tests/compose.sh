@@ -35,7 +35,7 @@ printf '[storage]\ndriver = "overlay"\ngraphroot = "%s/graph"\nrunroot = "%s/run
 echo 'unqualified-search-registries = []' > "$work/conf/registries.conf"
 export CONTAINERS_CONF="$work/conf/containers.conf" CONTAINERS_STORAGE_CONF="$work/conf/storage.conf" CONTAINERS_REGISTRIES_CONF="$work/conf/registries.conf"
 export QUORUM_IMAGE=localhost/quorum:cpu PROMETHEUS_IMAGE=localhost/prometheus:test
-free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+free_port() { python3 tests/ports.py $$; }
 QUORUM_HTTP_PORT=$(free_port) PROMETHEUS_PORT=$(free_port)
 export QUORUM_HTTP_PORT PROMETHEUS_PORT
 # Long enough for Prometheus to find all processes and for three to be killed, also on a fast machine; both runs have the same settings.

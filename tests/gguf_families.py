@@ -11,7 +11,6 @@ import random
 import runpy
 import shlex
 import shutil
-import socket
 import subprocess
 import sys
 import time
@@ -19,6 +18,7 @@ import urllib.request
 from pathlib import Path
 
 from PIL import Image
+from ports import reserve_port
 from safetensors.torch import load_file, save_file
 
 FIXTURES = Path(__file__).resolve().parent / "fixtures"
@@ -121,8 +121,7 @@ def serve(export):
     """Runs the model card's command, and yields the server's URL."""
     card = (export / "README.md").read_text().splitlines()
     command = shlex.split(next(line for line in card if line.startswith("llama-server ")))
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = reserve_port()
     url = f"http://127.0.0.1:{port}"
     log = export.parent / "server.log"
     command += ["--host", "127.0.0.1", "--port", str(port), "--parallel", "1", "--threads", "1"]

@@ -33,7 +33,7 @@ if [ ! -s expected.jsonl ]; then
     mv draft.jsonl expected.jsonl
 fi
 
-port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
+port=$(python3 "$root/tests/ports.py" $$)
 ask() {
     [ ! -s "$1.csv" ] || return 0
     python3 "$root/tests/served.py" ask "http://127.0.0.1:$port" test.jsonl quorum.jsonl "$1" > draft.csv || fail "$(cat draft.csv)"

@@ -34,7 +34,7 @@ if [ -z "${GGUF:-}" ]; then
     python3 "$CONVERTER/convert_hf_to_gguf.py" model --outtype f16 --outfile gguf/mmproj.gguf --mmproj 2>> convert.log
 fi
 
-port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
+port=$(python3 "$root/tests/ports.py" $$)
 # conda-forge's build is fast only in BLAS, which flash attention does not use.
 MTMD_BACKEND_DEVICE=BLAS llama-server --model "$GGUF/model.gguf" --mmproj "$GGUF/mmproj.gguf" --image-max-tokens 64 \
     -fa off --parallel 1 --host 127.0.0.1 --port "$port" --api-key test-key > server.log 2>&1 &

@@ -7,7 +7,6 @@ import math
 import pathlib
 import re
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -18,6 +17,9 @@ import promql_parser
 import yaml
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests"))
+from ports import reserve_port
+
 PATIENCE = 300.0
 # Metrics that a run on processors cannot have, and why.
 WITHOUT_DATA = {
@@ -47,12 +49,6 @@ def get(url):
         return reply.read().decode()
 
 
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
-
-
 def has_data(prometheus, expression):
     now = time.time()
     query = urllib.parse.urlencode({"query": concrete(expression), "start": now - 60, "end": now, "step": 1})
@@ -80,7 +76,7 @@ def wait_for(what, look, patience=60.0):
 
 
 def start_prometheus(scratch, http):
-    port = free_port()
+    port = reserve_port()
     config = (ROOT / "deploy/prometheus/prometheus.yml").read_text().replace("127.0.0.1:7071", http)
     (scratch / "prometheus.yml").write_text(config)
     log = open(scratch / "prometheus.log", "w")

@@ -18,6 +18,9 @@ import urllib.request
 import yaml
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests"))
+from ports import reserve_port
+
 PATIENCE = 60.0
 # Nobody verifies names here: probes of a kubelet do not either.
 UNVERIFIED = ssl._create_unverified_context()
@@ -51,9 +54,7 @@ class Loopback:
 
     def port(self, component, number):
         if (component, number) not in self.ports:
-            with socket.socket() as s:
-                s.bind(("127.0.0.1", 0))
-                self.ports[component, number] = s.getsockname()[1]
+            self.ports[component, number] = reserve_port()
         return self.ports[component, number]
 
     def text(self, component, text):

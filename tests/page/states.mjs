@@ -1,5 +1,6 @@
 // One open page, while its run is suspended, killed, viewed, rewound and resumed on the same port, or stops itself.
 // From the repository's root: node states.mjs DIR [SHOTS_DIR]
+import { execFileSync } from 'node:child_process';
 import { check } from './browser.mjs';
 import { SETTINGS, onDashboard, quorum, start } from './dashboard.mjs';
 
@@ -93,8 +94,9 @@ await onDashboard(shots, async ({ page, shot, read, shows, expect, expectText, o
     await run.kill();
   }
 
-  const run = await start('train', ...SETTINGS, `--out=${RUN}`, '--steps=400', '--set=eval.questions=8', '--set=checkpoint.every=400');
-  const address = new URL(run.url).host;
+  const address = `127.0.0.1:${Number(execFileSync('python3', ['tests/ports.py', String(process.pid)], { encoding: 'utf8' }))}`;
+  const flags = ['--steps=400', '--set=eval.questions=8', '--set=checkpoint.every=400', `--set=cluster.http=${address}`];
+  const run = await start('train', ...SETTINGS, `--out=${RUN}`, ...flags);
   await open(run.url);
   await page.waitForFunction(() => Q.columns.step.length >= 3);
   await checkSuspended(run);

@@ -3,8 +3,10 @@
 
 pub mod chat;
 mod pauses;
+mod ports;
 
 pub use pauses::Pauses;
+pub use ports::reserve_port;
 
 use serde_json::Value;
 use std::os::unix::process::ExitStatusExt;

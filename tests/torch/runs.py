@@ -2,9 +2,7 @@
 
 import json
 import os
-import random
 import shutil
-import socket
 import sqlite3
 import subprocess
 import time
@@ -43,14 +41,6 @@ def questions(tmp_path, images):
     path = tmp_path / "questions.jsonl"
     path.write_text("".join(json.dumps(row) + "\n" for row in rows))
     return [f"data.train={path}", "data.test=", f"rollout.prompts_per_step={len(images)}"]
-
-
-def free_port():
-    """Below those that the kernel hands out, because a server binds it only later."""
-    for port in random.sample(range(20000, 30000), 100):
-        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
-    raise AssertionError("no port is free")
 
 
 class Run:

@@ -12,6 +12,7 @@ import subprocess
 import sys
 
 import pytest
+from ports import reserve_port
 from runs import (
     BIN,
     RANDOM,
@@ -19,7 +20,6 @@ from runs import (
     TIMEOUT,
     Run,
     coordinator,
-    free_port,
     questions,
     sets,
 )
@@ -98,8 +98,8 @@ def test_self_training_offloads_only_before_it_samples(tmp_path, stand_in):
 
 @pytest.mark.parametrize("has_auto", [True, False])
 def test_a_remote_worker_serves_a_voter_only_if_it_can_start_any_model(tmp_path, stand_in, has_auto):
-    fixed = [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch=vllm serve {SMOLVLM}"]
-    address = f"127.0.0.1:{free_port()}"
+    fixed = [f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch=vllm serve {SMOLVLM}"]
+    address = f"127.0.0.1:{reserve_port()}"
     worker = subprocess.Popen([BIN / "rollout-worker", f"--coordinator=http://{address}", *(["--device=auto"] if has_auto else fixed)], cwd=ROOT)
     try:
         label = ["label", write_photos(tmp_path, 2), "--model", SMOLVLM, "--voter=tests/fixtures/qwen2_5_vl"]

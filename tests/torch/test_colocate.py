@@ -8,7 +8,8 @@ import time
 from datetime import datetime
 
 import pytest
-from runs import RANDOM, ROOT, TORCH, Run, free_port, questions
+from ports import reserve_port
+from runs import RANDOM, ROOT, TORCH, Run, questions
 
 MODEL = "tests/fixtures/qwen2_text"
 
@@ -24,7 +25,7 @@ def events(tmp_path, *kinds):
 
 
 def colocated(tmp_path, *settings, port=None):
-    flags = ["--colocate", f"--engine-url=http://127.0.0.1:{port or free_port()}", "--log=info,quorum_learner=debug"]
+    flags = ["--colocate", f"--engine-url=http://127.0.0.1:{port or reserve_port()}", "--log=info,quorum_learner=debug"]
     flags += [] if port else [f"--engine-launch={server(tmp_path)}"]
     own = [f"model.path={MODEL}", *RANDOM, *questions(tmp_path, [0] * 4), "optim.learning_rate=1e-2", TORCH]
     return Run(tmp_path / "run", *own, *settings, flags=flags)
@@ -57,7 +58,7 @@ def test_they_take_turns_and_the_server_reads_the_learners_own_files(tmp_path):
 
 @pytest.mark.parametrize("launched", [True, False])
 def test_a_kill_in_either_phase_recovers(tmp_path, launched, request):
-    port = None if launched else free_port()
+    port = None if launched else reserve_port()
     if port:
         outside = subprocess.Popen(f"{server(tmp_path)} --port {port} --enable-sleep-mode".split(), cwd=ROOT)
         request.addfinalizer(outside.kill)

@@ -9,7 +9,8 @@ import sys
 import pytest
 import torch
 from peft import PeftModel
-from runs import RANDOM, ROOT, TORCH, Run, coordinator, free_port, questions, sets
+from ports import reserve_port
+from runs import RANDOM, ROOT, TORCH, Run, coordinator, questions, sets
 from safetensors.torch import load_file
 from test_parity import PROJECTOR
 from test_vllm import vllm
@@ -41,7 +42,7 @@ def train(tmp_path, model, *settings, flags=()):
 
 def served(tmp_path, model):
     server = f"{sys.executable} tests/torch/server.py serve {model} --events {tmp_path}/events --swap-after 6"
-    return [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={server}"]
+    return [f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch={server}"]
 
 
 @pytest.mark.parametrize("family", FAMILIES)

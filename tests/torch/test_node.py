@@ -6,7 +6,8 @@ from urllib.request import urlopen
 
 import psutil
 import pytest
-from runs import BIN, ROOT, TIMEOUT, TORCH, Run, coordinator, free_port, sets
+from ports import reserve_port
+from runs import BIN, ROOT, TIMEOUT, TORCH, Run, coordinator, sets
 
 
 def node(tmp_path, *flags):
@@ -19,7 +20,7 @@ def node(tmp_path, *flags):
 def test_ranks_get_their_own_gpus_and_end_together(tmp_path):
     idle = Run.at(tmp_path / "run")
     for victim, status in [("rank", 128 + 9), ("parent", 0)]:
-        idle.process = node(tmp_path, "--ranks-per-node=2", "--device=cuda", f"--metrics=127.0.0.1:{free_port()}")
+        idle.process = node(tmp_path, "--ranks-per-node=2", "--device=cuda", f"--metrics=127.0.0.1:{reserve_port()}")
         idle.wait("both ranks", lambda: len(psutil.Process(idle.process.pid).children()) == 2)
         ranks = psutil.Process(idle.process.pid).children()
         idle.wait("their pages", lambda ranks=ranks: all(rank.net_connections() for rank in ranks))
@@ -31,7 +32,7 @@ def test_ranks_get_their_own_gpus_and_end_together(tmp_path):
 
 
 def test_two_nodes_of_two_ranks_learn_what_one_native_rank_does(tmp_path, request):
-    ports = [free_port(), free_port()]
+    ports = [reserve_port(1), reserve_port(1)]
     flags = ["--ranks-per-node=2", "--world=4", "--stay", "--join-seconds=600"]
     nodes = [node(tmp_path, *flags, f"--node-rank={i}", f"--metrics=127.0.0.1:{ports[i]}") for i in range(2)]
     worker = subprocess.Popen([BIN / "rollout-worker", f"--coordinator-file={tmp_path}/run/endpoints.json"])

@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 from cards import run_example
 from PIL import Image
-from runs import ROOT, TORCH, coordinator, free_port, sets
+from ports import reserve_port
+from runs import ROOT, TORCH, coordinator, sets
 
 PORTS = sets("cluster.listen=127.0.0.1:0", "cluster.http=127.0.0.1:0")
 ORIENTATION = 0x0112
@@ -32,7 +33,7 @@ def lay_out(tmp_path, model):
 
 def serve(tmp_path, model):
     server = f"{sys.executable} tests/torch/server.py serve {model} --events {tmp_path}/events"
-    return [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={server}"]
+    return [f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch={server}"]
 
 
 def test_the_start_model_votes_on_a_server(tmp_path):

@@ -6,7 +6,8 @@ import sys
 import venv
 
 import pytest
-from runs import TORCH, Run, coordinator, free_port, sets
+from ports import reserve_port
+from runs import TORCH, Run, coordinator, sets
 from test_colocate import server
 
 
@@ -61,13 +62,13 @@ def test_doctor_names_the_fix(tmp_path):
     assert (checks["native gradient"][0], checks["torch libraries"][0]) == ("ok", "skipped")
     (smi := tmp_path / "nvidia-smi").write_text(f"#!{sys.executable}\nexit('Driver/library version mismatch')")
     smi.chmod(0o755)
-    checks = doctor(*sets(TORCH), f"--engine-url=http://127.0.0.1:{free_port()}", PATH=str(tmp_path))
+    checks = doctor(*sets(TORCH), f"--engine-url=http://127.0.0.1:{reserve_port()}", PATH=str(tmp_path))
     for name, fix in [("driver", "reboot"), ("torch libraries", "pip install"), ("engine 0", "--engine-launch")]:
         assert checks[name][0] == "failed" and fix in checks[name][1], checks
 
 
 def test_doctor_tries_ranks_and_engine(tmp_path):
-    checks = doctor(f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={server(tmp_path)}")
+    checks = doctor(f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch={server(tmp_path)}")
     tried = ("torch gradient", "torch all-reduce", "torch bf16", "engine 0")
     assert [checks[name][0] for name in tried] == ["ok"] * 4, checks
     assert all(f'"{event}"' in (tmp_path / "events").read_text() for event in ("reload", "sleep", "wake"))
@@ -86,7 +87,7 @@ if "quorum_torch" in sys.orig_argv and "serve" in sys.orig_argv:
 
 def test_doctor_sees_faults_of_the_offload_and_of_the_first_reload(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(FAULTY_OFFLOAD)
-    engine = [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={server(tmp_path)} --faulty-reload"]
+    engine = [f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch={server(tmp_path)} --faulty-reload"]
     checks = doctor(*sets(TORCH), *engine, PYTHONPATH=str(tmp_path))
     failed = {name: detail for name, (status, detail) in checks.items() if status == "failed"}
     assert failed.keys() == {"torch bf16", "engine 0"}, checks
@@ -95,5 +96,5 @@ def test_doctor_sees_faults_of_the_offload_and_of_the_first_reload(tmp_path):
 
 def test_doctor_quotes_a_server_that_does_not_start():
     launch = "printf 'No module named %s' flashinfer >&2; echo; exit 1"
-    status, detail = doctor(f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={launch}")["engine 0"]
+    status, detail = doctor(f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch={launch}")["engine 0"]
     assert status == "failed" and "server: No module named flashinfer" in detail, detail

@@ -5,7 +5,8 @@ import os
 import shutil
 
 import pytest
-from runs import ROOT, TORCH, Run, free_port
+from ports import reserve_port
+from runs import ROOT, TORCH, Run
 from safetensors.torch import load_file, save_file
 from test_parity import LORA
 from test_setup import doctor
@@ -18,7 +19,7 @@ def vllm(model):
     serve = f"TORCH_COMPILE_DISABLE=1 VLLM_NO_USAGE_STATS=1 {os.environ['VLLM_PYTHON']} -m vllm.entrypoints.cli.main serve {model}"
     options = "--dtype float32 --max-model-len 512 --enforce-eager --limit-mm-per-prompt.image 2 --skip-mm-profiling"
     options += " --limit-mm-per-prompt.video 0 --limit-mm-per-prompt.audio 0 --max-num-seqs 16"
-    return [f"--engine-url=http://127.0.0.1:{free_port()}", f"--engine-launch={cpu} {serve} {options}"]
+    return [f"--engine-url=http://127.0.0.1:{reserve_port()}", f"--engine-launch={cpu} {serve} {options}"]
 
 
 def check(run, steps):

@@ -11,6 +11,7 @@ from collections import defaultdict
 from contextlib import suppress
 
 import pytest
+from ports import reserve_port
 
 # Set before a client is imported, and inherited by every process that the tests start.
 for variable in list(os.environ):
@@ -24,12 +25,6 @@ os.environ.update(
     NO_PROXY="127.0.0.1",
     no_proxy="127.0.0.1",
 )
-
-
-def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
 
 
 def wait_until(condition, what, seconds=120):
@@ -54,7 +49,7 @@ def is_listening(port):
 @pytest.fixture(scope="session")
 def mlflow_url(tmp_path_factory):
     folder = tmp_path_factory.mktemp("mlflow")
-    port = free_port()
+    port = reserve_port()
     command = [sys.executable, "-m", "mlflow", "server", "--host", "127.0.0.1", "--port", str(port), "--workers", "1"]
     command += ["--backend-store-uri", f"sqlite:///{folder}/mlflow.db"]
     with (folder / "server.log").open("w") as log:
@@ -74,8 +69,8 @@ def isolated(tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
     monkeypatch.setenv("WANDB_CONFIG_DIR", str(tmp_path / "config"))
-    monkeypatch.setenv("WANDB_BASE_URL", f"http://127.0.0.1:{free_port()}")
-    monkeypatch.setenv("MLFLOW_TRACKING_URI", f"http://127.0.0.1:{free_port()}")
+    monkeypatch.setenv("WANDB_BASE_URL", f"http://127.0.0.1:{reserve_port()}")
+    monkeypatch.setenv("MLFLOW_TRACKING_URI", f"http://127.0.0.1:{reserve_port()}")
 
 
 class MlflowReader:

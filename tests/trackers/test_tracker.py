@@ -14,7 +14,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from conftest import WandbReader, free_port, kill_group, wait_until
+from conftest import WandbReader, kill_group, wait_until
+from ports import reserve_port
 
 SOURCE = (Path(__file__).parents[2] / "coordinator/store/src/record/tracker.py").read_text()
 RUN_ID = "0123456789abcdef"
@@ -326,7 +327,7 @@ class RelayHandler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def relay_port(mlflow, monkeypatch):
-    port = free_port()
+    port = reserve_port()
     monkeypatch.setenv("MLFLOW_TRACKING_URI", f"http://127.0.0.1:{port}")
     return port
 

@@ -47,9 +47,7 @@ fn the_printed_commands_work_as_they_are() {
     let text = String::from_utf8(out.stdout).expect("utf-8");
     let lines: Vec<&str> = text.lines().filter(|l| !l.starts_with('#')).collect();
     let [coordinator, launching, learner, worker, viewer] = lines[..] else { panic!("{text}") };
-    let held = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = held.local_addr().expect("its address").port();
-    drop(held);
+    let port = quorum_tests::reserve_port();
     let more = |run: &str| {
         let dir = scratch.path().join(run).display().to_string();
         format!(

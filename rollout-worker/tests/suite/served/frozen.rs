@@ -136,7 +136,7 @@ async fn a_server_is_launched_to_take_frozen_parts() {
     let scratch = tempfile::tempdir().unwrap();
     let seen = scratch.path().join("mode");
     let launch = format!("echo $VLLM_RELOAD_MODE > {}", seen.display());
-    let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let unused = format!("127.0.0.1:{}", quorum_tests::reserve_port());
     let (_fake, running) = start_run_with_frozen_part().await;
     let flags = ["--engine-url", &format!("http://{unused}"), "--engine-launch", &launch];
     run(options(&running, &flags), Stop::default()).await.unwrap_err();

@@ -337,7 +337,7 @@ async fn a_server_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn the_worker_starts_its_server_again_and_ends_it() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = quorum_tests::reserve_port();
     let own = std::env::current_exe().unwrap();
     let scratch = tempfile::tempdir().unwrap();
     let own = own.display();
@@ -365,7 +365,7 @@ async fn the_worker_starts_its_server_again_and_ends_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn the_worker_reports_that_its_server_is_starting_until_it_answers() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = quorum_tests::reserve_port();
     let scratch = tempfile::tempdir().unwrap();
     // The server starts once this file exists, which also keeps it from dying.
     let gate = scratch.path().join("gate");

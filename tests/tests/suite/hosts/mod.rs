@@ -5,9 +5,8 @@ mod commands;
 mod joining;
 mod outages;
 
-use quorum_tests::{Cluster, coordinator, executables, small, tiny};
+use quorum_tests::{Cluster, coordinator, executables, reserve_port, small, tiny};
 use serde_json::Value;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
@@ -27,9 +26,7 @@ struct Site {
 
 impl Site {
     fn new() -> Self {
-        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [grpc_port, http_port] = listeners.map(|listener| listener.local_addr().unwrap().port());
-        Self { scratch: tempfile::tempdir().unwrap(), grpc_port, http_port }
+        Self { scratch: tempfile::tempdir().unwrap(), grpc_port: reserve_port(), http_port: reserve_port() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
