@@ -99,8 +99,12 @@ fn names_elsewhere_lead_to_keys() {
     for a in ALIASES {
         assert!(key(a.key).is_some(), "{a:?}");
     }
-    let reference = reference();
-    for name in ["worker.rollout.n", "num_generations", "algorithm.kl_coef", "max_completion_length"] {
-        assert!(reference.contains(&format!("| `{name}` |")), "{name}");
+    for (name, own) in [
+        ("worker.rollout.n", "rollout.group_size"),
+        ("num_generations", "rollout.group_size"),
+        ("algorithm.kl_coef", "objective.beta"),
+        ("max_completion_length", "rollout.max_new_tokens"),
+    ] {
+        assert!(explain(name, 80).unwrap().contains(own), "{name}");
     }
 }

@@ -152,14 +152,6 @@ pub fn reference() -> String {
             let _ = writeln!(out, "| `{leaf}` | `{}` | {digest} | {} |", cell(&shown(key)), cell(&text.join("<br>")));
         }
     }
-    out.push_str(
-        "\n## Names in other frameworks\n[`--config` translates](../training/other-trainers.md) the keys of EasyR1, MM-UPT, verl and TRL. \
-         `quorum config --explain KEY` knows the keys that are missing here, too.\n\n| name | framework | Quorum key | \
-         note |\n|---|---|---|---|\n",
-    );
-    for a in ALIASES {
-        let _ = writeln!(out, "| `{}` | {} | `{}` | {} |", a.name, a.system, a.key, cell(a.remark));
-    }
     out
 }
 
