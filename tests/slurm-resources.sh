@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Submits the sbatch command of docs/clusters/schedulers.md to a private Slurm cluster, with scripts in place of the
+# Submits the sbatch command of deploy/README.md to a private Slurm cluster, with scripts in place of the
 # executables, and checks the CPUs, memory, GPUs and notice that they get. Needs root and the Debian packages slurm-wlm
 # and munge.
 set -euo pipefail
@@ -21,7 +21,7 @@ for _ in $(seq 60); do sleep 1; done
 SCRIPT
 chmod +x "$scratch"/{learner,rollout-worker,coordinator}
 
-read -ra sizes <<< "$(sed -n 's/^sbatch \(--mem.*\) \\$/\1/p' docs/clusters/schedulers.md)"
+read -ra sizes <<< "$(sed -n 's/^sbatch \(--mem.*\) \\$/\1/p' deploy/README.md)"
 QUORUM_NOTICE_SECONDS=$((8 * 3600 - 15)) timeout 180 sbatch --wait --output="$scratch/log" "${sizes[@]}" deploy/slurm/quorum.sbatch
 for line in "learner cpus=16 cpu=16,mem=64G" "rollout-worker cpus=8 cpu=64,mem=64G" "preempt_seconds=28755" notified; do
   grep -q "$line" "$scratch/log" || { cat "$scratch/log"; echo "$0: no line has: $line"; exit 1; }
