@@ -186,8 +186,8 @@ pub struct EvalSection {
     /// Answer by scoring a question's choices (`data.choices`, or the row's own options), so that no other answer can
     /// be given. Also applies to `ask` and `answer`.
     pub scores: bool,
-    /// In a run with reward functions, score the held-out responses with them too. Unless `rollout.ground_truth` is
-    /// "majority", that score decides the outcome and the best step.
+    /// In a run with reward functions, score the held-out responses with them too. If the grader cannot read the
+    /// answers, that score decides the outcome and the best step, unless `rollout.ground_truth` is "majority".
     pub rewards: bool,
     /// In SFT, measure the loss on held-out responses before the first step, after the last and every `eval.every`
     /// steps. They are those of `data.test`. If it has none, one training row in 20 is held out, and at most 200.
