@@ -5,8 +5,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote
 spec:
   egress:
@@ -52,8 +52,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-control
 spec:
   maxUnavailable: 0
@@ -75,8 +75,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-worker
 spec:
   maxUnavailable: 25%
@@ -103,8 +103,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-run
 ---
 apiVersion: v1
@@ -116,9 +116,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-dashboard-data
 ---
 apiVersion: v1
@@ -130,9 +130,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-dashboard-fleet
 ---
 apiVersion: v1
@@ -144,9 +144,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-dashboard-throughput
 ---
 apiVersion: v1
@@ -158,9 +158,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-dashboard-training
 ---
 apiVersion: v1
@@ -172,8 +172,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-run
 spec:
   accessModes:
@@ -190,8 +190,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-coordinator
 spec:
   clusterIP: None
@@ -216,8 +216,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-learner
 spec:
   clusterIP: None
@@ -238,8 +238,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-worker
 spec:
   selector:
@@ -388,8 +388,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-worker
 spec:
   behavior:
@@ -426,8 +426,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-coordinator
 spec:
   replicas: 1
@@ -588,8 +588,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-learner
 spec:
   podManagementPolicy: Parallel
@@ -750,8 +750,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-coordinator
 spec:
   commonName: vote-coordinator
@@ -781,8 +781,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: vote-member
 spec:
   commonName: quorum-member
@@ -810,8 +810,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
     release: prometheus
   name: vote-coordinator
 spec:
@@ -860,8 +860,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
     release: prometheus
   name: vote-member
 spec:
@@ -911,8 +911,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
     release: prometheus
   name: vote
 spec: as deploy/prometheus/alerts.yml

@@ -5,8 +5,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-control
 spec:
   maxUnavailable: 0
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   maxUnavailable: 25%
@@ -48,8 +48,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-run
 spec:
   accessModes:
@@ -65,8 +65,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   clusterIP: None
@@ -91,8 +91,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   clusterIP: None
@@ -113,8 +113,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   replicas: 2
@@ -227,8 +227,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec:
   failurePolicy:
@@ -456,8 +456,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   podMetricsEndpoints:
@@ -494,8 +494,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-member
 spec:
   podMetricsEndpoints:
@@ -533,7 +533,7 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec: as deploy/prometheus/alerts.yml

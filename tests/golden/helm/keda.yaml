@@ -5,8 +5,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec:
   egress:
@@ -52,8 +52,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-control
 spec:
   maxUnavailable: 0
@@ -75,8 +75,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   maxUnavailable: 50%
@@ -95,9 +95,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-data
 ---
 apiVersion: v1
@@ -109,9 +109,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-fleet
 ---
 apiVersion: v1
@@ -123,9 +123,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-throughput
 ---
 apiVersion: v1
@@ -137,9 +137,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-training
 ---
 apiVersion: v1
@@ -151,8 +151,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-run
 spec:
   accessModes:
@@ -168,8 +168,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   clusterIP: None
@@ -194,8 +194,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   clusterIP: None
@@ -216,8 +216,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   selector:
@@ -343,8 +343,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   replicas: 1
@@ -459,8 +459,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   podManagementPolicy: Parallel
@@ -595,8 +595,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   podMetricsEndpoints:
@@ -644,8 +644,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-member
 spec:
   podMetricsEndpoints:
@@ -694,8 +694,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec: as deploy/prometheus/alerts.yml
 ---
@@ -706,8 +706,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   advanced:

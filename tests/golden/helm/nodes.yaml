@@ -5,8 +5,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec:
   egress:
@@ -58,8 +58,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-control
 spec:
   maxUnavailable: 0
@@ -81,8 +81,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   maxUnavailable: 25%
@@ -101,9 +101,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-data
 ---
 apiVersion: v1
@@ -115,9 +115,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-fleet
 ---
 apiVersion: v1
@@ -129,9 +129,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-throughput
 ---
 apiVersion: v1
@@ -143,9 +143,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-training
 ---
 apiVersion: v1
@@ -157,8 +157,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-run
 spec:
   accessModes:
@@ -174,8 +174,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   clusterIP: None
@@ -200,8 +200,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   clusterIP: None
@@ -222,8 +222,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   replicas: 2
@@ -350,8 +350,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   replicas: 1
@@ -476,8 +476,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   podManagementPolicy: Parallel
@@ -629,8 +629,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   podMetricsEndpoints:
@@ -678,8 +678,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-member
 spec:
   podMetricsEndpoints:
@@ -809,7 +809,7 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec: as deploy/prometheus/alerts.yml

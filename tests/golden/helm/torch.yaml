@@ -5,8 +5,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec:
   egress:
@@ -52,8 +52,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-control
 spec:
   maxUnavailable: 0
@@ -75,8 +75,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   maxUnavailable: 25%
@@ -95,9 +95,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-data
 ---
 apiVersion: v1
@@ -109,9 +109,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-fleet
 ---
 apiVersion: v1
@@ -123,9 +123,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-throughput
 ---
 apiVersion: v1
@@ -137,9 +137,9 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: '1'
-    helm.sh/chart: quorum-0.5.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-dashboard-training
 ---
 apiVersion: v1
@@ -151,8 +151,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-run
 spec:
   accessModes:
@@ -168,8 +168,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   clusterIP: None
@@ -194,8 +194,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   clusterIP: None
@@ -216,8 +216,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-worker
 spec:
   replicas: 2
@@ -344,8 +344,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   replicas: 1
@@ -461,8 +461,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-learner
 spec:
   podManagementPolicy: Parallel
@@ -598,8 +598,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-coordinator
 spec:
   podMetricsEndpoints:
@@ -647,8 +647,8 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum-member
 spec:
   podMetricsEndpoints:
@@ -697,7 +697,7 @@ metadata:
     app.kubernetes.io/instance: quorum
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: quorum
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: quorum-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: quorum-0.6.0
   name: quorum
 spec: as deploy/prometheus/alerts.yml
