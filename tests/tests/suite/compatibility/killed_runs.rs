@@ -2,8 +2,10 @@
 
 use crate::compatibility::released_folder::ReleasedFolder;
 use crate::compatibility::{assert_preserved, leaves};
+use quorum_store::ledger::Browser;
 use quorum_tests::{Cluster, stdout};
 use serde_json::Value;
+use std::collections::HashSet;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -38,6 +40,40 @@ fn a_run_with_checks_for_drift_resumes_to_the_weights_and_checks_of_the_release(
     let report = assert_resumes_as_released(&folder);
     let expected: Value = serde_json::from_str(&folder.read("report.json")).unwrap();
     assert_eq!(report["drift"]["checks"], expected["drift"]["checks"]);
+}
+
+#[test]
+fn a_run_of_0_5_resumes_to_the_weights_of_that_release() {
+    assert_resumes_as_released(&ReleasedFolder::copy_tiny_run("555f7270", "killed", "/tmp/killed-run"));
+}
+
+#[test]
+fn a_run_that_had_a_row_twice_in_a_step_samples_that_step_again() {
+    let folder = ReleasedFolder::copy_tiny_run("555f7270", "killed", "/tmp/killed-run");
+    folder.relocate("preset/config.resolved.toml", "/tmp/killed-run");
+    let count_rows = || {
+        let visits = Browser::new(&folder.at("preset/ledger.db")).visits(4).unwrap();
+        HashSet::<u64>::from_iter(visits.into_iter().filter(|(step, ..)| *step == 4).map(|(.., row)| row)).len()
+    };
+    assert!(count_rows() < 14);
+
+    let resumed = folder.command("resume preset --progress plain").output().unwrap();
+    let said = String::from_utf8_lossy(&resumed.stderr);
+    assert!(resumed.status.success() && said.contains("cannot be repeated, so it returns to step 4"), "{said}");
+    assert_eq!(count_rows(), 14);
+    let steps_with_all_groups = folder.read("preset/metrics.jsonl").matches(r#""groups_quarantined":0"#).count();
+    assert_eq!(steps_with_all_groups, 8);
+}
+
+#[test]
+fn a_copy_of_a_run_of_0_5_refuses_other_data_that_is_older_than_itself() {
+    let data = tempfile::tempdir().unwrap();
+    let other = data.path().join("questions.parquet");
+    std::fs::copy(quorum_tests::repository().join("assets/data/validation.parquet"), &other).unwrap();
+    let folder = ReleasedFolder::copy_tiny_run("555f7270", "killed", "/tmp/killed-run");
+    let resumed = folder.command(&format!("resume run --set data.train={}", other.display())).output().unwrap();
+    let said = String::from_utf8_lossy(&resumed.stderr);
+    assert!(!resumed.status.success() && said.contains("the content of data.train changed"), "{said}");
 }
 
 /// Returns the report of the resumed run.

@@ -11,6 +11,7 @@ mod reread;
 mod rewarded_run;
 mod spread_review;
 mod stored_run;
+mod workbook;
 
 use std::path::PathBuf;
 

@@ -3,6 +3,7 @@
 use super::Project;
 use super::invoice::{Form, LABEL, LAMP, PAPER, Sheet, TOTAL, VOTERS, label, list_amounts, project, run_to_line};
 use crate::review_page::Page;
+use quorum_tests::repository;
 use serde_json::json;
 use std::fs;
 use std::io::{Cursor, Write, read_to_string};
@@ -119,21 +120,25 @@ fn a_letter_among_the_digits_is_refused() {
     }
 }
 
-#[test]
-fn a_persons_own_sheet_outlasts_new_labels() {
-    let project = label("out.xlsx");
+/// Gives the workbook a sheet with the number 4711.
+fn add_own_sheet(project: &Project) {
     let sheet = r#"<sheet name="Notes" sheetId="9" r:id="rId99"/></sheets>"#;
     let kind = "http://schemas.openxmlformats.org/officeDocument/2006/relationships/worksheet";
     let link = format!(r#"<Relationship Id="rId99" Type="{kind}" Target="worksheets/sheet9.xml"/></Relationships>"#);
     let notes = r#"<worksheet><sheetData><row r="1"><c r="A1"><v>4711</v></c></row></sheetData></worksheet>"#;
     let links = "xl/_rels/workbook.xml.rels";
     let parts = [
-        ("xl/workbook.xml", read_part(&project, "xl/workbook.xml").replace("</sheets>", sheet)),
-        (links, read_part(&project, links).replace("</Relationships>", &link)),
+        ("xl/workbook.xml", read_part(project, "xl/workbook.xml").replace("</sheets>", sheet)),
+        (links, read_part(project, links).replace("</Relationships>", &link)),
         ("xl/worksheets/sheet9.xml", notes.to_owned()),
     ];
-    save_parts(&project, &parts);
+    save_parts(project, &parts);
+}
 
+#[test]
+fn a_persons_own_sheet_outlasts_new_labels() {
+    let project = label("out.xlsx");
+    add_own_sheet(&project);
     project.output_of(&format!("{LABEL} --voter a.jsonl --to out.xlsx --continue"));
     assert!(read_part(&project, "xl/worksheets/sheet9.xml").contains("4711"));
     let (line, said) = run_to_line(&project, "export out.xlsx");
@@ -188,21 +193,49 @@ fn a_new_item_takes_neither_the_correction_nor_the_note_of_a_deleted_one() {
     }
 }
 
+/// Confirms all plain fields in the form, with these texts typed into those of their indices, and finishes.
+fn confirm_fields(project: &Project, typed: &[(usize, &str)]) {
+    let page = Page::open(project, "out.csv");
+    let form = Form::load(&page).0;
+    let mut answers = json!({});
+    for (index, field) in form["fields"].as_array().unwrap().iter().enumerate().filter(|(index, _)| *index != 4) {
+        answers[field["item"].as_str().unwrap()] = match typed.iter().find(|(at, _)| *at == index) {
+            Some((_, text)) => json!({"typed": text}),
+            None => json!({"label": field["cell"]["label"]}),
+        };
+    }
+    page.post(json!({
+        "action": "confirm", "item": form["item"], "seen": form["seen"], "answers": answers, "picked": true,
+        "as_form": true,
+    }));
+    Form::load(&page).confirm(&page, &[]);
+    page.finish();
+}
+
 #[test]
 fn old_values_that_are_typed_back_hold_and_each_replaced_file_is_kept() {
-    let project = label("out.csv");
-    let written = project.read("out.csv");
-    let pairs = [["1514.7", "1600.5"], ["2026-03-14", "2026-04-15"]];
-    for (from, to) in [(0, 1), (1, 0)] {
-        let edited = pairs.iter().fold(project.read("out.csv"), |text, pair| text.replace(pair[from], pair[to]));
-        assert!(edited != written && pairs.iter().all(|pair| edited.contains(pair[to])), "{edited}");
-        fs::write(project.at("out.csv"), &edited).unwrap();
+    for is_corrected_in_form in [true, false] {
+        let project = label("out.csv");
+        // The old values then have the same source and confidence as the corrections.
+        confirm_fields(&project, &[]);
+        if is_corrected_in_form {
+            confirm_fields(&project, &[(1, "2026-04-15"), (5, "1600.5")]);
+        } else {
+            let edited = project.read("out.csv").replace("1514.7", "1600.5").replace("2026-03-14", "2026-04-15");
+            fs::write(project.at("out.csv"), edited).unwrap();
+            Page::open(&project, "out.csv").finish();
+        }
+
+        let corrected = project.read("out.csv");
+        assert!(corrected.contains("1600.5") && corrected.contains("2026-04-15"), "{corrected}");
+        let typed_back = corrected.replace("1600.5", "1514.7").replace("2026-04-15", "2026-03-14");
+        fs::write(project.at("out.csv"), &typed_back).unwrap();
         Page::open(&project, "out.csv").finish();
 
-        let line = run_to_line(&project, "export out.csv").0.to_string();
-        assert!(pairs.iter().all(|pair| line.contains(pair[to])) && !line.contains("conflict"), "{line}");
+        let line = run_to_line(&project, "export out.csv").0;
+        assert_eq!(json!([line["total"], line["date"], line["error"]]), json!([1514.7, "2026-03-14", null]));
         let mut copies = fs::read_dir(project.at("out.csv.run/replaced")).unwrap();
-        assert!(copies.any(|copy| fs::read_to_string(copy.unwrap().path()).unwrap() == edited));
+        assert!(copies.any(|copy| fs::read_to_string(copy.unwrap().path()).unwrap() == typed_back));
     }
 }
 
@@ -292,7 +325,7 @@ fn a_note_in_json_stays_with_its_item_and_goes_with_it() {
 #[test]
 fn a_count_stays_a_number_in_a_workbook_with_additions() {
     let project = label("out.xlsx");
-    save_parts(&project, &[("docProps/app.xml", "<Properties/>".to_owned())]);
+    add_own_sheet(&project);
     let mut reading = project.lines("a.jsonl").remove(0);
     reading["items"].as_array_mut().unwrap().pop();
     fs::write(project.at("short.jsonl"), reading.to_string()).unwrap();
