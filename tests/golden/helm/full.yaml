@@ -440,7 +440,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 557657db5e81a51be97a32e92f5d614bcc4f60ee3388a3eee01abbfc4fa1081d
+        checksum/config: c147ee1e927902da35e97a9e81ea17b88992f25cc19e91421f31bbf18c00a8e8
       labels:
         app.kubernetes.io/component: coordinator
         app.kubernetes.io/instance: quorum
@@ -603,7 +603,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 557657db5e81a51be97a32e92f5d614bcc4f60ee3388a3eee01abbfc4fa1081d
+        checksum/config: c147ee1e927902da35e97a9e81ea17b88992f25cc19e91421f31bbf18c00a8e8
       labels:
         app.kubernetes.io/component: learner
         app.kubernetes.io/instance: quorum
