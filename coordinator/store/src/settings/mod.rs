@@ -17,46 +17,18 @@ pub(crate) const LAST_DATA_RULES: i64 = 8;
 /// Loads every configuration that comes from a user or from a run directory.
 pub const LOADER: Loader = Loader { rewrite };
 
-/// A key that no longer exists.
-struct Retired {
-    section: &'static str,
-    name: &'static str,
-    /// The value that asks for what Quorum always does now. 1 and 0 also stand for true and false.
-    harmless: f64,
-    upgrade_step: &'static str,
-}
+const ONE_VERSION: &str = "Quorum has only its newest rules now, also for stored runs. To repeat an experiment under \
+                           older rules, install Quorum 0.4.0";
 
-const ONE_VERSION: &str = "Quorum has only its newest rules now, also for stored runs. Remove the setting, or install \
-                           Quorum 0.4.0 to repeat an experiment under older rules";
-
-const RETIRED: [Retired; 7] = [
-    Retired { section: "data", name: "rules", harmless: 8.0, upgrade_step: ONE_VERSION },
-    Retired { section: "vote", name: "rules", harmless: 2.0, upgrade_step: ONE_VERSION },
-    Retired { section: "pool", name: "rules", harmless: 6.0, upgrade_step: ONE_VERSION },
-    Retired {
-        section: "rollout",
-        name: "anchor_share",
-        harmless: 0.0,
-        upgrade_step: "Remove the setting: sentinel.drift is on by default, and finds drift with fewer responses",
-    },
-    Retired {
-        section: "rollout",
-        name: "repeats",
-        harmless: 0.0,
-        upgrade_step: "Remove the setting: a step has a prompt twice only if it has more prompts than the data",
-    },
-    Retired {
-        section: "data",
-        name: "answer_lists",
-        harmless: 1.0,
-        upgrade_step: "Remove the setting: a list in the answer column always holds the accepted answers",
-    },
-    Retired {
-        section: "learner",
-        name: "share_prefixes",
-        harmless: 1.0,
-        upgrade_step: "Remove the setting: shared prefixes are always computed once, which changes only rounding",
-    },
+/// The keys that no longer exist, each with what Quorum does instead.
+const RETIRED: [(&str, &str); 7] = [
+    ("data.rules", ONE_VERSION),
+    ("vote.rules", ONE_VERSION),
+    ("pool.rules", ONE_VERSION),
+    ("rollout.anchor_share", "sentinel.drift is on by default, and finds drift with fewer responses"),
+    ("rollout.repeats", "A step has a prompt twice only if it has more prompts than the data"),
+    ("data.answer_lists", "A list in the answer column always holds the accepted answers"),
+    ("learner.share_prefixes", "Shared prefixes are always computed once, which changes only rounding"),
 ];
 
 fn rewrite(settings: &mut Table, kind: SourceKind) -> Result<(), ConfigError> {
@@ -65,18 +37,20 @@ fn rewrite(settings: &mut Table, kind: SourceKind) -> Result<(), ConfigError> {
         keep_times_as_text(settings);
     }
     let mut refusals = Vec::new();
-    for Retired { section, name, harmless, upgrade_step } in RETIRED {
-        let Some(value) = settings.get_mut(section).and_then(|keys| keys.as_table_mut()?.remove(name)) else {
-            continue;
-        };
-        if !is_stored && read_number(&value) != Some(harmless) {
-            refusals.push(format!("{section}.{name} = {value} is no longer supported. {upgrade_step}"));
+    for (key, instead) in RETIRED {
+        if remove_setting(settings, key).is_some() && !is_stored {
+            refusals.push(format!("{key} no longer exists, so remove it. {instead}"));
         }
     }
     if kind == SourceKind::Resolved {
         add_younger_keys(settings);
     }
     if refusals.is_empty() { Ok(()) } else { Err(ConfigError::Invalid(refusals)) }
+}
+
+fn remove_setting(settings: &mut Table, key: &str) -> Option<Value> {
+    let (section, name) = key.split_once('.')?;
+    settings.get_mut(section)?.as_table_mut()?.remove(name)
 }
 
 /// The version of `data.rules` in a stored configuration.
@@ -111,10 +85,6 @@ fn remove_formats(schema: &mut Json, formats: &[&str]) {
         Json::Array(items) => items.iter_mut().for_each(|inner| remove_formats(inner, formats)),
         _ => {}
     }
-}
-
-fn read_number(value: &Value) -> Option<f64> {
-    value.as_float().or(value.as_bool().map(f64::from)).or_else(|| Some(value.as_integer()? as f64))
 }
 
 /// Whether the settings have every key of the first release, as only a file that Quorum wrote does.
@@ -194,16 +164,10 @@ mod tests {
     }
 
     #[test]
-    fn a_retired_key_is_refused_unless_it_asks_for_what_is_done_anyway() {
-        let harmless = "data.rules=8 vote.rules=2 pool.rules=6 rollout.anchor_share=0 rollout.repeats=false \
-                        data.answer_lists=true learner.share_prefixes=true";
-        for setting in harmless.split(' ') {
-            assert_eq!(load(setting), load("preset=digits-mm-upt"), "{setting}");
-        }
-        let refused = "data.rules=7 vote.rules=1 pool.rules=2 rollout.anchor_share=0.5 rollout.repeats=true \
-                       data.answer_lists=false learner.share_prefixes=false";
-        for setting in refused.split(' ') {
-            assert!(load(setting).unwrap_err().contains("Remove the setting"), "{setting}");
+    fn a_retired_key_is_refused_with_what_is_done_instead() {
+        for (key, instead) in RETIRED {
+            let refusal = load(&format!("{key}=false")).unwrap_err();
+            assert!(refusal.contains(&format!("{key} no longer exists, so remove it. {instead}")), "{refusal}");
         }
     }
 
@@ -215,6 +179,6 @@ mod tests {
         std::fs::write(&file, stored).unwrap();
         assert_eq!(LOADER.load(Some(file.path()), &[]).unwrap(), today);
         std::fs::write(&file, "preset = 'digits'\n[data]\nrules = 2\n").unwrap();
-        assert!(LOADER.load(Some(file.path()), &[]).unwrap_err().to_string().contains("data.rules = 2"));
+        assert!(LOADER.load(Some(file.path()), &[]).unwrap_err().to_string().contains("data.rules no longer"));
     }
 }
