@@ -36,15 +36,15 @@ impl DigestedKey {
 /// The digest under which a result of these settings is stored: the first for which `is_used` holds, among those that
 /// any release gave them, or else the one for a new result.
 pub fn choose_digest(config: &RunConfig, is_used: impl Fn(&str) -> bool) -> String {
-    let mut variants = vec![list_digested_settings(config)];
+    let today = list_digested_settings(config);
+    let mut variants = vec![today.clone()];
     for key in &DIGESTED {
         for settings in variants.clone() {
             variants.extend(key.values.iter().map(|value| key.insert(settings.clone(), value)));
         }
     }
-    let mut digests = Vec::from_iter(variants.into_iter().map(hash_settings));
-    let chosen = digests.iter().position(|digest| is_used(digest)).unwrap_or(0);
-    digests.swap_remove(chosen)
+    let used = variants.into_iter().map(hash_settings).find(|digest| is_used(digest));
+    used.unwrap_or_else(|| hash_settings(today))
 }
 
 fn list_digested_settings(config: &RunConfig) -> Json {
