@@ -115,7 +115,6 @@ if [ -e "$out/torch-env" ] || ! python3 -c 'import importlib.metadata as m; m.ve
     once torch-env environment torch-env ./learner/python
     PATH=$out/torch-env/bin:$PATH
 fi
-free_port() { python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])'; }
 
 # All that differs between the two sizes.
 if [ -z "$small" ]; then
@@ -125,7 +124,7 @@ if [ -z "$small" ]; then
     ranks=${#gpus[@]} servers=${#gpus[@]}
     devices=$(seq -s, -f 'cuda:%g' 0 $((ranks - 1)))
 else
-    hub=$(free_port)
+    hub=$(python3 tests/ports.py $$)
     python3 tests/torch/hub.py "$hub" 9>&- &
     # The fixtures go by the names of the real repositories, so they must stay out of the user's cache.
     export HF_ENDPOINT=http://127.0.0.1:$hub HF_HOME=$out/hub HF_HUB_CACHE=$out/hub/hub HF_HUB_OFFLINE=0 TRANSFORMERS_OFFLINE=0 HF_TOKEN=''
