@@ -19,18 +19,26 @@ const COARSE_TICK: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Default)]
 pub struct Memo {
     cache: Option<Arc<FeatureCache>>,
+    /// A part of every key, because another release may work a value out in another way.
+    release: &'static str,
 }
 
 impl Memo {
     pub fn new(section: &CacheSection) -> Self {
         let max_bytes = section.max_mb.min(MAX_MEGABYTES) * 1_000_000;
         let root = section.root().filter(|_| max_bytes > 0);
-        Self { cache: root.map(|root| Arc::new(FeatureCache::new(root.join("models"), max_bytes))) }
+        let cache = root.map(|root| Arc::new(FeatureCache::new(root.join("models"), max_bytes)));
+        Self { cache, release: env!("CARGO_PKG_VERSION") }
+    }
+
+    /// For values that cannot be worked out again. All releases share them, under the keys of the first that had any.
+    pub fn open_lasting(section: &CacheSection) -> Self {
+        Self { release: "0.5.0", ..Self::new(section) }
     }
 
     /// `key` must spell out all that the value depends on.
     pub fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
-        serde_json::from_slice(&self.cache.as_ref()?.read(&hash_key(key))?).ok()
+        serde_json::from_slice(&self.cache.as_ref()?.read(&self.hash_key(key))?).ok()
     }
 
     pub fn put(&self, key: &str, value: &impl Serialize) {
@@ -38,7 +46,7 @@ impl Memo {
             && let Ok(json) = serde_json::to_vec(value)
         {
             // The vision cache beside it warns if the directory cannot be written.
-            let _ = cache.write(&hash_key(key), &json);
+            let _ = cache.write(&self.hash_key(key), &json);
         }
     }
 
@@ -62,11 +70,10 @@ impl Memo {
         }
         Ok(value)
     }
-}
 
-/// Another release may work a value out in another way.
-fn hash_key(key: &str) -> Key {
-    blake3::hash(format!("{} {key}", env!("CARGO_PKG_VERSION")).as_bytes())
+    fn hash_key(&self, key: &str) -> Key {
+        blake3::hash(format!("{} {key}", self.release).as_bytes())
+    }
 }
 
 /// Identifies a file's content without reading it. It includes the time of the inode's last change, which no program
@@ -88,6 +95,15 @@ mod tests {
     use super::*;
     use std::cell::Cell;
     use std::fs;
+
+    #[test]
+    fn only_lasting_values_outlive_a_release() {
+        let dir = tempfile::tempdir().unwrap();
+        let section = CacheSection { dir: dir.path().display().to_string(), max_mb: 1 };
+        Memo { release: "0.5.0", ..Memo::new(&section) }.put("place", &7);
+        assert_eq!(Memo::open_lasting(&section).get("place"), Some(7));
+        assert_eq!(Memo::new(&section).get::<u8>("place"), None);
+    }
 
     #[test]
     fn a_file_is_read_again_only_if_it_has_changed() {

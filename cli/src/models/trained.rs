@@ -148,7 +148,7 @@ fn make_memo_key(model_files: &str) -> String {
 
 /// An adapter is meant for sharing and so has no absolute path. This machine remembers where its base model is.
 pub(super) fn remember_base(model_files: &str, path: &str, cache: &CacheSection) {
-    Memo::new(cache).put(&make_memo_key(model_files), &path);
+    Memo::open_lasting(cache).put(&make_memo_key(model_files), &path);
 }
 
 fn merge_adapter(dir: &Path, to: &Path, cache: &CacheSection) -> anyhow::Result<()> {
@@ -200,7 +200,8 @@ fn open_base(dir: &Path, adapter: &SavedAdapter, cache: &CacheSection) -> anyhow
     let is_expected = |path: &Path, model: &Checkpoint| {
         expected.is_none() || hash_model(path, model, &Default::default()).ok() == expected
     };
-    let remembered: Option<PathBuf> = expected.as_ref().and_then(|files| Memo::new(cache).get(&make_memo_key(files)));
+    let remembered: Option<PathBuf> =
+        expected.as_ref().and_then(|files| Memo::open_lasting(cache).get(&make_memo_key(files)));
     if let Some(path) = remembered
         && let Ok(model) = Checkpoint::open(&path)
         && is_expected(&path, &model)
