@@ -49,7 +49,7 @@ pub(crate) fn run(run: RunOptions, options: &ExtendOptions) -> anyhow::Result<Ex
 }
 
 /// Writes the extended configuration to the ledger, which is authoritative, then to its file.
-/// If interrupted in between, the same command finishes it.
+/// If it or the added steps are interrupted, the same command goes on.
 async fn extend_run(run: &RunOptions, dir: &Path, steps: u64, resumes: bool) -> anyhow::Result<RunConfig> {
     let run_dir = RunDir::open(dir)?;
     resume::behind(&resume::stored(dir)?)?;
@@ -71,6 +71,10 @@ async fn extend_run(run: &RunOptions, dir: &Path, steps: u64, resumes: bool) -> 
     let rows = meta.get("train_rows").and_then(|rows| rows.parse::<u64>().ok()).unwrap_or(0);
     check_voters_cover_data(&ledger_config, rows, dir)?;
 
+    let is_under_way = !ledger_config.run.extended_from.is_empty() && !dir.join(REPORT).exists();
+    if resumes && is_under_way && [ledger_config.run.steps, file_config.run.steps] == [steps; 2] {
+        return Ok(ledger_config);
+    }
     let is_ledger_extended = ledger_config.run.steps == steps && file_config.run.steps < steps;
     let longer = if is_ledger_extended { ledger_config.clone() } else { extend_config(&ledger_config, steps, dir)? };
     file_config.run.steps = longer.run.steps;
@@ -85,7 +89,7 @@ async fn extend_run(run: &RunOptions, dir: &Path, steps: u64, resumes: bool) -> 
     if !is_ledger_extended {
         let (ledger, _) = Ledger::open(&run_dir.ledger())?;
         let writes = vec![
-            Write::Meta { key: "config", value: config::to_toml(&longer)? },
+            Write::Meta { key: "config", value: replace_length(stored, &longer)? },
             Write::Meta { key: "config_digest", value: config::digest(&longer) },
         ];
         ledger.commit(writes).await?;
@@ -99,6 +103,14 @@ async fn extend_run(run: &RunOptions, dir: &Path, steps: u64, resumes: bool) -> 
     rename_final_evaluation(dir, previous_steps)?;
     run_dir.remove(REPORT);
     Ok(longer)
+}
+
+/// Changes nothing else in a stored configuration, whose retired keys tell `resume` which rules the run had.
+fn replace_length(stored: &str, longer: &RunConfig) -> anyhow::Result<String> {
+    let mut settings = stored.parse()?;
+    config::put(&mut settings, "run.steps", toml::Value::try_from(longer.run.steps)?);
+    config::put(&mut settings, "run.extended_from", toml::Value::try_from(&longer.run.extended_from)?);
+    Ok(toml::to_string_pretty(&settings)?)
 }
 
 /// The configuration of the `longer` run with the settings of the command line, if it can be resumed with them.

@@ -66,6 +66,27 @@ fn a_run_that_had_a_row_twice_in_a_step_samples_that_step_again() {
 }
 
 #[test]
+fn an_extended_run_still_knows_that_it_had_other_rules() {
+    let folder = ReleasedFolder::copy_tiny_run("555f7270", "killed", "/tmp/killed-run");
+    folder.relocate("preset/config.resolved.toml", "/tmp/killed-run");
+    let extended = folder.command("extend preset --steps 9 --workers 1 --progress plain").output().unwrap();
+    let said = String::from_utf8_lossy(&extended.stderr);
+    assert!(extended.status.success() && said.contains("cannot be repeated, so it returns to step 4"), "{said}");
+    assert_eq!(folder.read("preset/metrics.jsonl").lines().count(), 9);
+}
+
+#[test]
+fn an_extended_run_whose_steps_give_other_weights_now_finishes() {
+    let folder = ReleasedFolder::copy("1594bb59", "replay");
+    folder.link_model("smolvlm", "model");
+    folder.relocate("run/config.resolved.toml", "/tmp/replay-run");
+    let extended = folder.command("extend run --steps 5 --workers 1 --progress plain").output().unwrap();
+    let said = String::from_utf8_lossy(&extended.stderr);
+    assert!(extended.status.success() && said.contains("other weights; returning to step"), "{said}");
+    assert_eq!(folder.read("run/metrics.jsonl").lines().count(), 5);
+}
+
+#[test]
 fn a_copy_of_a_run_of_0_5_refuses_other_data_that_is_older_than_itself() {
     let data = tempfile::tempdir().unwrap();
     let other = data.path().join("questions.parquet");
