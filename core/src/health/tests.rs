@@ -94,6 +94,17 @@ fn pooled_pseudo_labels_of_one_common_class_are_not_failing() {
 }
 
 #[test]
+fn four_groups_with_one_answer_are_no_collapse() {
+    let level = |groups: f64| {
+        let votes = with(merged(outcomes("tie", 0.0), json!({"votes_used": groups, "votes_no_majority": 0.0})));
+        let step = |share: f64| Point { common_answer: Some(share), ..Point::from_metrics(&votes) };
+        assess_default(&[step(0.5), step(1.0)], &[]).level
+    };
+    assert_ne!(level(4.0), Level::Collapsing);
+    assert_eq!(level(16.0), Level::Collapsing);
+}
+
+#[test]
 fn a_teacher_is_told_of_as_one() {
     let set = ["model.path=m", "data.train=d", "objective.kind=imitation", "objective.beta=0", "teacher.samples=16"];
     let imitating = crate::config::load(None, &set.map(str::to_owned)).unwrap();

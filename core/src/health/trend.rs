@@ -108,10 +108,13 @@ fn check_accuracy(probes: &[Probe], found: &mut Reasons) {
 fn check_common_answer(head: &[Point], tail: &[Point], found: &mut Reasons) {
     const SHARE: Thresholds = Thresholds { watch: 0.3, collapse: 0.5 };
     const RISE: Thresholds = Thresholds { watch: 0.15, collapse: 0.3 };
+    /// A group has the commonest answer or not, so in a few groups its share varies more than other metrics do.
+    const YES_OR_NO_SPREAD: f64 = 0.5;
 
     let Some(common) = Trend::measure(head, tail, |point| point.common_answer) else { return };
     let noise = estimate_noise(head, tail);
-    let mut is_collapsing = common.now >= SHARE.collapse && common.rose_by(RISE.collapse, noise);
+    let widest_noise = noise * YES_OR_NO_SPREAD / SPREAD;
+    let mut is_collapsing = common.now >= SHARE.collapse && common.rose_by(RISE.collapse, widest_noise);
     let is_suspect = common.now >= SHARE.watch && common.rose_by(RISE.watch, noise);
     let mut text = format!(
         "{} of the groups vote for the same answer ({} at the start)",
