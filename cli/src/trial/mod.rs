@@ -67,9 +67,7 @@ impl OpenRun {
             } else {
                 let setup = options.place_training(config, None)?;
                 if setup.gpu_bytes.is_some() {
-                    // The memory of Quorum's own engine is not estimated.
-                    let holds_full_training = setup.refusal.is_none() && !options.samples_on_own_cards();
-                    place = Place::Gpus { holds_full_training };
+                    place = Place::Gpus { holds_full_training: setup.is_known_to_fit };
                 }
                 options.check_vllm()?;
                 options.check_servers_hold(&config.model.path)?;

@@ -65,6 +65,10 @@ fn make_plan(mut run: RunOptions, options: &PlanOptions) -> Plan {
     let described_cards = described_cards.map(|gpus| make_cards(gpus, &description));
     if described_cards.is_some() {
         run.begin_auto();
+        if run.own_engine {
+            // That engine samples in the workers that `train` would start.
+            run.workers = workers.max(1);
+        }
     }
     run.note_idle_gpus();
 
@@ -131,7 +135,7 @@ fn examine_situation(
     if scope.includes_machine() && run.auto.is_some() && has_cards() {
         let setup = choose_settings(&mut run.clone(), &request, described_cards).ok()?;
         if setup.gpu_bytes.is_some() {
-            place = Place::Gpus { holds_full_training: setup.refusal.is_none() };
+            place = Place::Gpus { holds_full_training: setup.is_known_to_fit };
         }
     } else if has_described_gpus {
         place = Place::Gpus { holds_full_training: false };

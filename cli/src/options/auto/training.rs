@@ -24,6 +24,8 @@ pub(crate) struct TrainingSetup {
     pub gpu_bytes: Option<u64>,
     /// Why the run does not fit, with a command that does.
     pub refusal: Option<String>,
+    /// Whether the run's memory was estimated, and the GPUs have that much.
+    pub is_known_to_fit: bool,
 }
 
 impl RunOptions {
@@ -104,6 +106,7 @@ impl RunOptions {
         if config.cluster.check_memory {
             setup.refusal = choice.shortfall.map(|shortfall| describe_shortfall(&shortfall, cards));
         }
+        setup.is_known_to_fit = setup.refusal.is_none();
         Ok(setup)
     }
 

@@ -30,6 +30,15 @@ fn eight_h100s_share_the_papers_step() {
 }
 
 #[test]
+fn the_own_engine_is_planned_with_lora_because_its_memory_is_not_estimated() {
+    for device in ["auto", "auto:8xH100-80GB"] {
+        let plan = Machine::new("8xh100").plan(&format!("--model 3b --device {device} --set learner.backend=native"));
+        assert_contains(&plan["choices"], &["train.lora.rank=8"]);
+        assert_contains(&plan["notes"], &["Quorum's own engine on"]);
+    }
+}
+
+#[test]
 fn the_plain_command_takes_the_gpus_with_what_fits_them() {
     let small = Machine::new("4090").plan("--model 3b");
     assert_contains(&small["chosen"], &["learner.backend=torch"]);
