@@ -92,7 +92,7 @@ fn a_card_that_cannot_be_used_says_why() {
     let old_driver = Machine::new("old-driver");
     assert_contains(old_driver.refuse(&line), &["has driver 550.54.15; install NVIDIA's driver 580", "--device cpu"]);
     assert_contains(Machine::new("in-use").with_visible("0").refuse(&line), &["is in use: 3.0 of 24 GiB are free"]);
-    assert_contains(old_driver.run("doctor --seconds 5").stdout, &["550.54.15", "too old for CUDA 13"]);
+    assert_contains(old_driver.run("doctor --seconds 30").stdout, &["550.54.15", "too old for CUDA 13"]);
 }
 
 #[test]
