@@ -1,92 +1,14 @@
-//! Whole runs of the default recipe over seeds: majority vote, the same with ground truth as reward, the same with
-//! random reward.
+//! What a finished run gained on its held-out questions.
 
 use crate::bootstrap::{Interval, paired};
-use crate::programs::{build, finish};
 use anyhow::Context;
-use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Answers of the bundled training questions; no run but the comparison with ground truth reads them.
 pub const LABELS: &str = "assets/data/unlabelled.labels.jsonl";
 
-/// Arguments of `gain`.
-#[derive(clap::Args)]
-pub struct GainArgs {
-    /// RL seeds 1..=N.
-    #[arg(long, default_value_t = 3)]
-    seeds: u64,
-    /// First RL seed.
-    #[arg(long, default_value_t = 1)]
-    first_seed: u64,
-    /// Which rewards to run; default all three.
-    #[arg(long, value_enum, value_delimiter = ',', default_values = ["majority", "ground-truth", "random"])]
-    rewards: Vec<Reward>,
-    /// Rollout workers.
-    #[arg(long, default_value_t = 2)]
-    workers: u32,
-    /// Where the run directories go.
-    #[arg(long, default_value = "runs/gain")]
-    out: PathBuf,
-    /// Passed on to the coordinator, e.g. --set run.steps=10.
-    #[arg(long = "set")]
-    sets: Vec<String>,
-    /// Passed on to the coordinator.
-    #[arg(long)]
-    config: Option<PathBuf>,
-}
-
-/// Where the reward of a run comes from.
-#[derive(Clone, Copy, ValueEnum)]
-enum Reward {
-    Majority,
-    GroundTruth,
-    Random,
-}
-
-impl Reward {
-    fn key(self) -> &'static str {
-        match self {
-            Reward::Majority => "majority",
-            Reward::GroundTruth => "ground_truth",
-            Reward::Random => "random",
-        }
-    }
-}
-
-/// One JSON line.
-#[derive(Serialize)]
-struct GainLine {
-    reward: &'static str,
-    seed: u64,
-    #[serde(flatten)]
-    gained: Gained,
-}
-
-/// Runs them one after another and prints one JSON line each.
-pub fn run(args: &GainArgs) -> anyhow::Result<()> {
-    build()?;
-    for seed in args.first_seed..args.first_seed + args.seeds {
-        for &reward in &args.rewards {
-            let dir = args.out.join(format!("{}-{seed}", reward.key()));
-            let mut sets = vec![format!("rollout.reward={}", reward.key())];
-            if matches!(reward, Reward::GroundTruth) {
-                sets.push(format!("data.train_labels={LABELS}"));
-            }
-            sets.extend_from_slice(&args.sets);
-            finish(&dir, seed, &sets, args.config.as_deref(), args.workers)?;
-            println!(
-                "{}",
-                serde_json::to_string(&GainLine { reward: reward.key(), seed, gained: Gained::read(&dir, seed)? })?
-            );
-        }
-    }
-    Ok(())
-}
-
-/// What a finished run gained on its held-out questions.
 #[derive(Serialize)]
 pub struct Gained {
     n: usize,

@@ -32,9 +32,6 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Held-out gain of the default recipe over seeds, with ground truth and random reward beside it.
-    /// One JSON line a run.
-    Gain(gain::GainArgs),
     /// The table of bench/adapt.sh, as CSV.
     Adapt(adapt::AdaptArgs),
     /// A simulated reviewer on a run's pseudo-labels: their accuracy beside random choice, and how often the estimate
@@ -82,7 +79,6 @@ enum Command {
 
 fn main() -> anyhow::Result<()> {
     match Cli::parse().command {
-        Command::Gain(args) => gain::run(&args),
         Command::Adapt(args) => adapt::run(&args),
         Command::Review(args) => review::run(&args),
         Command::SafeLabels(args) => safe_labels::run(&args),
