@@ -74,10 +74,9 @@ def copy_model(family, to):
         text = {"linear_key_head_dim": 16, "linear_value_head_dim": 16, "mtp_num_hidden_layers": 1}
         runpy.run_path(FIXTURES / "make_family.py")["write_model"](family, to, more_text=text)
     if family in ("internvl", "qwen3_5"):
-        # These templates can write only prompts, and SFT needs whole chats.
+        # These templates open a response otherwise than they write one, so no prompt would be what SFT has taught.
         template = to / "chat_template.jinja"
-        turns = template.read_text().rstrip().removesuffix("<|im_start|>assistant:")
-        template.write_text(turns + "{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}")
+        template.write_text(template.read_text().replace("assistant:", "assistant\n"))
     if family == "smolvlm":
         add_blank_line_token(to / "tokenizer.json")
     config = json.loads((to / "config.json").read_text())

@@ -74,6 +74,8 @@ pub struct Processor {
     layout: ImageLayout,
     /// A message of text alone is a list of parts, too.
     content_as_parts: bool,
+    /// The template ends even a finished chat with the beginning of a response.
+    always_opens_response: bool,
     positions: PositionKind,
     max_positions: usize,
     /// Of a contrastive model.
@@ -119,6 +121,7 @@ impl Processor {
             video_token,
             layout: spec.vision.map_or(ImageLayout::Dynamic, |vision| vision.images),
             content_as_parts: config.vision.as_ref().is_some_and(|vision| vision.tower.design.content_as_parts),
+            always_opens_response: false,
             positions: spec.positions,
             max_positions,
         })

@@ -35,6 +35,11 @@ impl Processor {
 
     /// The chat is tokenised as a whole, because a token may span the end of the prompt and the response's beginning.
     fn split_chat(&self, turns: Turns) -> Result<SplitChat, ModelError> {
+        if self.always_opens_response {
+            let problem = "it begins another response after the last one, which the model would learn; write that \
+                           beginning inside {% if add_generation_prompt %}";
+            return Err(ModelError::Template(problem.to_owned()));
+        }
         let asked = self.conversation_ids(&self.list_prompt_messages(turns))?;
         let messages = self.list_messages(turns).into();
         let mut prompt = self.tokenizer.encode_conversation(&messages, |messages| self.render_finished(messages))?;

@@ -16,10 +16,21 @@ impl Processor {
     /// The same processor, which forbids only control tokens, and keeps markup in responses.
     pub(crate) fn with_template_controls(mut self) -> Result<Self, ModelError> {
         if !self.is_contrastive() {
-            self.tokenizer.end_turns_with(&self.write_end_of_turn().unwrap_or_default());
+            let end_of_turn = self.write_end_of_turn().unwrap_or_default();
+            self.tokenizer.end_turns_with(&end_of_turn);
             self.tokenizer.forbid_controls(&self.write_frames())?;
+            self.always_opens_response = self.ends_like_a_prompt(&end_of_turn).unwrap_or(false);
         }
         Ok(self)
+    }
+
+    /// Whether the last word after the stop tokens is also the last one of a prompt, such as `Assistant:`.
+    fn ends_like_a_prompt(&self, end_of_turn: &str) -> Option<bool> {
+        let tokens = self.tokenizer.encode(end_of_turn).ok()?;
+        let after_stop = tokens.rsplit(|token| self.stop_tokens().contains(token)).next()?;
+        let text = self.decode(after_stop, false).ok()?;
+        let prompt = self.render_prompt(None, STAND_IN, 0).ok()?;
+        Some(prompt.trim_end().ends_with(text.split_whitespace().last()?))
     }
 
     /// What the chat template writes after a response.

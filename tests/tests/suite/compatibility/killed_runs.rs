@@ -12,9 +12,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 
 #[test]
 fn a_run_whose_steps_give_other_weights_now_returns_to_its_checkpoint_and_finishes() {
-    let folder = ReleasedFolder::copy("1594bb59", "replay");
-    folder.link_model("smolvlm", "model");
-    folder.relocate("run/config.resolved.toml", "/tmp/replay-run");
+    let folder = copy_replay_run();
     let resumed = folder.command("resume run --progress plain").output().unwrap();
     let said = String::from_utf8_lossy(&resumed.stderr);
     assert!(resumed.status.success() && said.contains("other weights; returning to step"), "{said}");
@@ -77,9 +75,7 @@ fn an_extended_run_still_knows_that_it_had_other_rules() {
 
 #[test]
 fn an_extended_run_whose_steps_give_other_weights_now_finishes() {
-    let folder = ReleasedFolder::copy("1594bb59", "replay");
-    folder.link_model("smolvlm", "model");
-    folder.relocate("run/config.resolved.toml", "/tmp/replay-run");
+    let folder = copy_replay_run();
     let extended = folder.command("extend run --steps 5 --workers 1 --progress plain").output().unwrap();
     let said = String::from_utf8_lossy(&extended.stderr);
     assert!(extended.status.success() && said.contains("other weights; returning to step"), "{said}");
@@ -95,6 +91,15 @@ fn a_copy_of_a_run_of_0_5_refuses_other_data_that_is_older_than_itself() {
     let resumed = folder.command(&format!("resume run --set data.train={}", other.display())).output().unwrap();
     let said = String::from_utf8_lossy(&resumed.stderr);
     assert!(!resumed.status.success() && said.contains("the content of data.train changed"), "{said}");
+}
+
+/// The run of the tiny SmolVLM, and that model with the chat template that the run began with.
+fn copy_replay_run() -> ReleasedFolder {
+    let folder = ReleasedFolder::copy("1594bb59", "replay");
+    quorum_tests::copy_dir(&quorum_tests::repository().join("tests/fixtures/smolvlm"), &folder.at("model"));
+    std::fs::rename(folder.at("chat_template.jinja"), folder.at("model/chat_template.jinja")).unwrap();
+    folder.relocate("run/config.resolved.toml", "/tmp/replay-run");
+    folder
 }
 
 /// Returns the report of the resumed run.

@@ -115,6 +115,24 @@ fn what_cannot_be_learned_is_named() {
 }
 
 #[test]
+fn a_template_that_always_begins_a_response_is_refused() {
+    let lab = Lab::new();
+    lab.write_rows("rows.jsonl", [json!({"question": "Why?", "response": "So"})]);
+    quorum_tests::copy_model(&lab.at("model"));
+    let turns = "{% for turn in messages %}{{ turn.role }}: {{ turn.content }}END{% endfor %}";
+    for (end, beginning, status, said) in [
+        ("<|im_end|>", "<|im_start|>assistant:", 1, "inside {% if add_generation_prompt %}"),
+        (" [done] ", "assistant:", 1, "inside {% if add_generation_prompt %}"),
+        (" [done] ", "{% if add_generation_prompt %}assistant:{% endif %}", 0, "So [done]"),
+        ("<|im_end|>", "", 0, "So<|im_end|>"),
+    ] {
+        let template = json!({"chat_template": turns.replace("END", end) + beginning});
+        fs::write(lab.at("model/chat_template.json"), template.to_string()).unwrap();
+        lab.run("data show @rows.jsonl --model @model --recipe sft").expect(status, said);
+    }
+}
+
+#[test]
 fn answers_are_read_in_the_way_that_finds_the_labels_in_the_responses() {
     let lab = Lab::new();
     for (row, reading) in [
