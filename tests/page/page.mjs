@@ -56,8 +56,8 @@ try {
     return row && row.className === 'here' && row.children[0].title !== old;
   }, worker);
 
-  // A group.
-  await page.locator('#list .group').first().click();
+  // A group that has a winner, as a tie has none.
+  await page.locator('#list .group:has(.chip.used)').first().click();
   await until('a group opens with its responses', 5, () => document.querySelectorAll('#detail tbody tr').length > 1);
   await until('its image is visible', 5, () => [...document.querySelectorAll('#detail img')].some((i) => i.complete && i.naturalWidth > 0 && i.clientWidth > 20));
   await page.locator('#filters select[name=preset]').selectOption({ label: 'unanimous' });
