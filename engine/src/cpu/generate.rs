@@ -210,7 +210,7 @@ impl Decoder<HostWeights> for CpuDecoder {
         Ok(ids)
     }
 
-    /// Decodes one token, or up to [`BURST`] where the rows are many.
+    /// Decodes one token, or up to `BURST` where the rows are many.
     fn advance(&mut self, weights: &HostWeights, cancel: &Cancel) -> Result<Vec<FinishedRollout>, EngineError> {
         let CpuEngine { plan, pool, threads, .. } = &self.engine;
         let panels = pool.panels(plan, weights, *threads)?;

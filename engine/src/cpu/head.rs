@@ -91,7 +91,7 @@ impl Plan {
         (0..n).step_by(size).map(move |from| from..n.min(from + size))
     }
 
-    /// Logits of `n` rows of `x` (at most one chunk), for sampling by [`HeadBuffers::read`].
+    /// Logits of `n` rows of `x` (at most one chunk), for sampling by `HeadBuffers::read`.
     pub fn sampling_rows(&self, w: &Weights, x: &[f32], n: usize, b: &mut HeadBuffers) {
         self.head_norm(w, x, 0..n, b);
         self.head_chunk(w, 0..n, b);
